@@ -162,7 +162,7 @@
   killed-by: { tests: [agent::outages] }
 - name: retired-tunnel-keeps-its-quota
   file: core/src/node/worker/agents.rs
-  find: self.release_quota(conn, reserved);
+  find: self.limiter.release_quota(&mut self.io, conn, reserved);
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: every-stall-causes-a-dial
@@ -394,9 +394,9 @@
   replace: self.request_id_salt
   killed-by: { tests: [http1::conformance::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: request-aborted-by-a-drain-is-not-logged
-  file: core/src/node/worker/count.rs
-  find: connection::Action::Log(log_event) => self.log(*log_event),
-  replace: connection::Action::Log(_) => {}
+  file: core/src/node/worker/dispatch.rs
+  find: Action::Log(last_event) => self.log(*last_event),
+  replace: Action::Log(_) => {}
   killed-by: { tests: [server::drain] }
 - name: log-throttling-is-disabled
   file: core/src/basics/throttle.rs
@@ -574,7 +574,7 @@
   killed-by: { tests: [server::calls] }
 - name: message-to-another-worker-is-lost
   file: core/src/node/worker/calls.rs
-  find: "self.actions.push_back(message.send(worker));"
+  find: self.io.actions.push_back(message.send(worker));
   replace: let _ = (worker, message);
   killed-by: { tests: [server::calls] }
 - name: response-from-another-worker-is-lost
@@ -600,12 +600,12 @@
   replace: let _ = (target, count);
   killed-by: { tests: [server::calls] }
 - name: drain-ignores-its-delay
-  file: core/src/node/worker/drain.rs
-  find: Lifecycle::DrainDelay(now + delay, last)
-  replace: Lifecycle::DrainDelay(now, last)
+  file: core/src/node/worker/lifecycle/mod.rs
+  find: "Phase::DrainDelay { until: now + delay, limit }"
+  replace: "Phase::DrainDelay { until: now, limit }"
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-agents
-  file: core/src/node/worker/drain.rs
+  file: core/src/node/worker/lifecycle/mod.rs
   find: "self.awaits_agents = waits;"
   replace: "self.awaits_agents &= waits;"
   killed-by: { tests: [simulator::fleet] }
@@ -625,12 +625,12 @@
   replace: history.is_unresponsive = false;
   killed-by: { tests: [server::health] }
 - name: accepted-and-reset-counts-as-a-success
-  file: core/src/node/worker/outcome.rs
+  file: core/src/node/worker/router/outcome.rs
   find: self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
   replace: self.end(AttemptOutcome::Success, AttemptEnd::FastFailure)
   killed-by: { tests: [server::early_ends] }
 - name: lost-link-ejects-a-tcp-replica
-  file: core/src/node/worker/outcome.rs
+  file: core/src/node/worker/router/outcome.rs
   find: self.end(AttemptOutcome::Unknown, AttemptEnd::FastFailure)
   replace: self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
   killed-by: { tests: [server::early_ends] }
@@ -655,8 +655,8 @@
   replace: drain.busy_workers.len() < 2
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
-  file: core/src/node/worker/drain.rs
-  find: self.send_to_control_plane(ToControlPlane::WorkerIdle(self.id));
+  file: core/src/node/worker/dispatch.rs
+  find: self.io.send_to_control_plane(ToControlPlane::WorkerIdle(self.io.id));
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: single-server-drains-like-a-cluster-node
@@ -680,14 +680,14 @@
   replace: self.clock.now() + self.config.grace_period * 100
   killed-by: { tests: [server::drain] }
 - name: draining-node-stops-answering-sync-requests
-  file: core/src/node/worker/drain.rs
-  find: self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin]);
-  replace: self.stop_listening(&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]);
+  file: core/src/node/worker/lifecycle/mod.rs
+  find: "&[Port::Proxy, Port::Upstream, Port::Admin]"
+  replace: "&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]"
   killed-by: { tests: [server::gossip_sync] }
 - name: drain-ignores-the-accept-backlog
-  file: core/src/node/worker/drain.rs
-  find: self.unsent_bodies.is_empty() && !self.listening;
-  replace: self.unsent_bodies.is_empty();
+  file: core/src/node/worker/lifecycle/mod.rs
+  find: "!has_callers && !self.is_listening"
+  replace: "!has_callers"
   killed-by: { tests: [server::drain] }
 
 # The agent
@@ -853,13 +853,13 @@
   replace: limit.refill_interval() > now + SECOND * 2 {
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
-  file: core/src/node/worker/mod.rs
-  find: self.release_quota(conn, entry.quota_state);
+  file: core/src/node/worker/sockets.rs
+  find: self.limiter.release_quota(&mut self.io, conn, entry.quota_state);
   replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
 - name: workers-do-not-share-quota-usage
-  file: core/src/node/worker/rates.rs
-  find: self.send_to_control_plane(ToControlPlane::RateUsage(self.id, usage));
+  file: core/src/node/worker/limiter/mod.rs
+  find: io.send_to_control_plane(ToControlPlane::RateUsage(io.id, usage));
   replace: drop(usage);
   killed-by: { tests: [server::quotas] }
 - name: each-worker-admits-a-whole-burst
@@ -868,19 +868,19 @@
   replace: self.unreported_usage
   killed-by: { tests: [server::quotas] }
 - name: abandoned-call-is-refused-late
-  file: core/src/node/worker/rates.rs
+  file: core/src/node/worker/calls.rs
   find: "!call.is_some_and(Call::is_routing)"
   replace: "!call.is_some_and(Call::is_routing) && false"
   killed-by: { tests: [server::quotas] }
 - name: deferred-requests-are-unbounded
-  file: core/src/node/worker/rates.rs
+  file: core/src/node/worker/limiter/rates.rs
   find: |-
     self.total < DEFERRED_MAX
                 &&
   replace: self.total < DEFERRED_MAX * 2 &&
   killed-by: { tests: [server::quotas] }
 - name: deferred-request-is-counted-twice
-  file: core/src/node/worker/rates.rs
+  file: core/src/node/worker/limiter/rates.rs
   find: Verdict::Allowed => *slot = None,
   replace: Verdict::Allowed => {}
   killed-by: { tests: [server::quotas] }
@@ -924,8 +924,8 @@
 
 # Links between nodes
 - name: forwarded-request-is-forwarded-again
-  file: core/src/node/worker/selection.rs
-  find: if forwarded { None }
+  file: core/src/node/worker/router/usability.rs
+  find: if self.is_forwarded { None }
   replace: if false { None }
   killed-by: { tests: [server::links::forwarded_request_is_not_forwarded] }
 - name: link-accepts-the-wrong-instance-id
@@ -944,8 +944,8 @@
   replace: drop(event);
   killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
-  file: core/src/node/worker/links.rs
-  find: self.send_to_control_plane(ToControlPlane::LinkLost(instance));
+  file: core/src/node/worker/peers.rs
+  find: self.io.send_to_control_plane(ToControlPlane::LinkLost(instance));
   replace: ""
   killed-by: { tests: [server::link_failures] }
 - name: a-full-link-gets-no-extra-link
@@ -964,19 +964,19 @@
   replace: "if !is_routed(id) && port != Port::Proxy)"
   killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
-  file: core/src/node/worker/links.rs
+  file: core/src/node/worker/router/nodes.rs
   find: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
   replace: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now > avoided.until);
   killed-by: { tests: [server::link_failures] }
 - name: avoidance-period-does-not-grow
-  file: core/src/node/worker/links.rs
+  file: core/src/node/worker/router/nodes.rs
   find: avoided.delay.saturating_mul(2)
   replace: avoided.delay
   killed-by: { tests: [server::link_failures] }
 - name: open-link-does-not-end-avoidance
-  file: core/src/node/worker/links.rs
-  find: (avoided.until, avoided.up_since) = (now, Some(now));
-  replace: avoided.up_since = Some(now);
+  file: core/src/node/worker/router/nodes.rs
+  find: avoided.until = now;
+  replace: ""
   killed-by: { tests: [server::link_failures] }
 - name: relayed-bytes-are-not-credited
   file: core/src/proxy/call/mod.rs
@@ -1218,17 +1218,17 @@
   replace: "first.unwrap_or(Reset { reason: route_error, started: true })"
   killed-by: { tests: [server::links, server::link_failures] }
 - name: calls-are-routed-to-a-leaving-node
-  file: core/src/node/worker/links.rs
-  find: PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Leaving,
-  replace: PeerHealth::Alive if self.draining_nodes.contains(&instance) => PeerHealth::Alive,
+  file: core/src/node/worker/router/nodes.rs
+  find: PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
+  replace: PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Alive,
   killed-by: { tests: [server::link_failures] }
 - name: link-to-a-removed-node-stays-open
-  file: core/src/node/worker/links.rs
-  find: self.with_link(conn, |link| link.close(now, Reason::Closed));
+  file: core/src/node/worker/peers.rs
+  find: self.conns.with_link(conn, |link| link.close(now, Reason::Closed));
   replace: let _ = (conn, now);
   killed-by: { tests: [server::links, server::link_failures] }
 - name: failure-during-avoidance-counts-again
-  file: core/src/node/worker/links.rs
+  file: core/src/node/worker/router/nodes.rs
   find: Some(avoided) if now < avoided.until => return false,
   replace: Some(avoided) if now > avoided.until => return false,
   killed-by: { tests: [server::link_failures] }
@@ -1280,9 +1280,9 @@
   replace: self.active_count() > self.cluster_size() + 100
   killed-by: { tests: [agent::redundancy] }
 - name: agents-are-not-notified-of-a-new-node
-  file: core/src/node/worker/links.rs
-  find: if self.links.node_count() != before {
-  replace: if self.links.node_count() < before {
+  file: core/src/node/worker/peers.rs
+  find: if node_count != before {
+  replace: if node_count < before {
   killed-by: { tests: [server::links] }
 - name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
@@ -1290,7 +1290,7 @@
   replace: let _ = now;
   killed-by: { tests: [server::health] }
 - name: silent-upstream-keeps-its-rank
-  file: core/src/node/worker/health.rs
+  file: core/src/node/worker/router/health.rs
   find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
   replace: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Normal,
   killed-by: { simulator: run --scenario silent-agent }
@@ -1317,8 +1317,8 @@
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder
-  file: core/src/node/worker/calls.rs
-  find: self.loads.begin_for(target, holder, load_tag);
+  file: core/src/node/worker/router/mod.rs
+  find: self.loads.begin_for(target, bypassed_node, load_tag);
   replace: self.loads.begin_for(target, None, load_tag);
   killed-by: { tests: [server::shortcuts] }
 - name: agent-without-a-shortcut-gets-no-calls
@@ -1327,9 +1327,9 @@
   replace: all.clone().count() == 0
   killed-by: { tests: [server::shortcuts] }
 - name: the-link-to-a-silent-agent-is-not-avoided
-  file: core/src/node/worker/shortcuts.rs
-  find: is_doubted(*target) || !self.is_healthy(*target)
-  replace: "!self.is_healthy(*target)"
+  file: core/src/node/worker/router/selection.rs
+  find: is_doubted(*target) || !self.signals.has_healthy_path(*target)
+  replace: "!self.signals.has_healthy_path(*target)"
   killed-by: { tests: [server::shortcuts] }
 - name: call-refused-by-a-shortcut-avoids-the-link
   file: core/src/proxy/call/retry.rs
@@ -1342,18 +1342,18 @@
   replace: self.limits.outbox_bytes
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-outlives-a-dead-node
-  file: core/src/node/worker/links.rs
+  file: core/src/node/worker/peers.rs
   find: any(|instance| !peers.contains_key(instance))
   replace: all(|instance| peers.contains_key(instance))
   killed-by: { tests: [server::shortcuts] }
 - name: call-lost-on-a-shortcut-is-retried-without-waiting
-  file: core/src/node/worker/shortcuts.rs
+  file: core/src/node/worker/router/selection.rs
   find: waited || better
   replace: "true"
   killed-by: { tests: [server::shortcuts] }
 - name: call-lost-on-a-shortcut-is-retried-on-the-dead-holder
-  file: core/src/node/worker/shortcuts.rs
-  find: (better || !self.is_healthy(target))
+  file: core/src/node/worker/router/selection.rs
+  find: "(better || !self.signals.has_healthy_path(target))"
   replace: better
   killed-by: { tests: [server::shortcuts] }
 
@@ -1414,12 +1414,12 @@
   replace: let (input, outbox) = (BytesMut::new(), http.into_raw().1);
   killed-by: { simulator: run --scenario tcp-ways }
 - name: open-connections-keep-the-old-rules
-  file: core/src/node/worker/connections.rs
+  file: core/src/node/worker/connections/entry.rs
   find: "admission.snapshot = Arc::clone(snapshot);"
   replace: "let _ = admission;"
   killed-by: { simulator: run --scenario changing-rules }
 - name: open-connections-keep-the-old-registry
-  file: core/src/node/worker/connections.rs
+  file: core/src/node/worker/connections/entry.rs
   find: self.registry_serial != snapshot.registry.serial
   replace: self.registry_serial > snapshot.registry.serial
   killed-by: { tests: [server::managed_rules] }
@@ -1702,12 +1702,12 @@
   replace: "*why != JoinError::Other && !self.seeds.is_forgotten"
   killed-by: { tests: [server::isolation] }
 - name: cut-off-node-passes-the-check-for-peers
-  file: core/src/node/api/admin.rs
+  file: core/src/node/connections/admin.rs
   find: "requires_peers && self.admission.snapshot.is_cut_off"
   replace: "requires_peers && self.admission.snapshot.is_cut_off && false"
   killed-by: { tests: [e2e::cluster] }
 - name: cut-off-node-is-not-ready
-  file: core/src/node/api/admin.rs
+  file: core/src/node/connections/admin.rs
   find: "if !self.is_node_ready {"
   replace: "if !self.is_node_ready || self.admission.snapshot.is_cut_off {"
   killed-by: { tests: [e2e::cluster] }
@@ -1821,9 +1821,9 @@
   replace: add(totals)
   killed-by: { tests: [server::usage] }
 - name: last-usage-is-not-reported
-  file: core/src/node/worker/drain.rs
-  find: self.report_final_traffic();
-  replace: _ = Self::report_final_traffic;
+  file: core/src/node/worker/lifecycle/mod.rs
+  find: Step::ReportTraffic,
+  replace: ""
   killed-by: { tests: [server::usage] }
 - name: usage-is-not-handed-over
   file: core/src/node/control_plane/usage.rs
@@ -1831,24 +1831,24 @@
   replace: skip(HANDOVER_RECIPIENTS)
   killed-by: { tests: [server::usage] }
 - name: workers-do-not-share-bandwidth
-  file: core/src/node/worker/shaper/scheduler.rs
+  file: core/src/node/worker/limiter/shaper/scheduler.rs
   find: bucket.full_at.max(now) + *used
   replace: bucket.full_at.min(now + *used)
   killed-by: { tests: [server::bandwidth] }
 - name: reset-overtakes-delayed-data
-  file: core/src/node/worker/shaper/downloads.rs
+  file: core/src/node/worker/limiter/shaper/downloads.rs
   find: follows_data || download
   replace: follows_data && download
   killed-by: { tests: [server::bandwidth] }
 
 # Scopes
 - name: read-only-token-can-make-changes
-  file: core/src/node/api/admin/incoming_request.rs
+  file: core/src/node/connections/admin_request.rs
   find: caller.is_read_only() && self.is_mutating()
   replace: "caller.is_read_only() && false"
   killed-by: { tests: [server::scopes] }
 - name: tenant-can-use-every-route
-  file: core/src/node/api/admin/incoming_request.rs
+  file: core/src/node/connections/admin_request.rs
   find: "is_tenant && !is_for_tenants(head)"
   replace: "false && !is_for_tenants(head)"
   killed-by: { tests: [server::scopes] }
@@ -2490,12 +2490,12 @@
   replace: "destination: source"
   killed-by: { tests: [agent::udp] }
 - name: returning-udp-client-gets-any-replica
-  file: core/src/node/worker/udp_sessions.rs
+  file: core/src/node/worker/router/udp_sessions.rs
   find: "core::mem::take(&mut flow.must_search)"
   replace: "core::mem::take(&mut flow.must_search) && false"
   killed-by: { tests: [server::tcp] }
 - name: refused-udp-flow-counts-as-a-success
-  file: core/src/node/worker/health.rs
+  file: core/src/node/worker/router/health.rs
   find: "endpoint.protocol != Protocol::Http"
   replace: "endpoint.protocol == Protocol::Tcp"
   killed-by: { tests: [server::tcp] }
@@ -2647,7 +2647,7 @@
   replace: "(!adopt && false)"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: wait-for-the-control-plane-never-ends
-  file: core/src/node/worker/waits.rs
+  file: core/src/node/worker/limiter/waits.rs
   find: "Some(now + timeout)"
   replace: "Some(now + timeout * 1_000)"
   killed-by: { tests: [server::stalled_threads] }

@@ -4,15 +4,11 @@ use super::letter::Letter;
 use super::revocations::WholeList;
 use super::status::{self, Collector};
 use super::translate::wrap_host;
-use crate::access::quotas::{QuotaRequest, RateReceipt};
 use crate::basics::id::WorkerId;
-use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
-use crate::interface::host::Action;
-use crate::node::message::{Message, ToControlPlane};
 use crate::node::model::config::NodeConfig;
 use crate::node::worker;
 use crate::routing::Routes;
@@ -74,20 +70,6 @@ impl Worker {
     pub fn tally(&self) -> Counters {
         self.0.counters()
     }
-}
-
-/// Polls a worker. `Letter` has no receipts for the usage of rate limits, so the worker confirms
-/// its own reports, and relies on the control plane's updates about exceeded limits.
-pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>> {
-    let action = worker.poll()?;
-    let Action::Letter {
-        letter: Message::ControlPlane(ToControlPlane::RateUsage(_, usage)), ..
-    } = action
-    else {
-        return Some(action);
-    };
-    worker.handle_rate_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
-    Some(ToControlPlane::Quota(QuotaRequest::CountRates(usage)).send())
 }
 
 /// A control plane with the features of 0.1.1. Use [`ControlPlane`](crate::node::ControlPlane) in

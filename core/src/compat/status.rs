@@ -6,6 +6,7 @@
 
 use super::letter::Letter;
 use super::status_types::{Inquiry, NodePart, Part, Report};
+use crate::access::quotas::{QuotaRequest, RateReceipt};
 use crate::basics::id::{QueryId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
@@ -15,6 +16,7 @@ use crate::cluster::management::Registry;
 use crate::interface::host::{Action, Address, Input};
 use crate::node::api::admin::{Caller, Operation, Request, Response};
 use crate::node::api::cluster_query::Job;
+use crate::node::api::cluster_query::WorkerView as _;
 use crate::node::api::status_query::{StatusQuery, WorkerCounters};
 use crate::node::control_plane::ControlPlane;
 use crate::node::message::{Message, ToControlPlane, ToWorker};
@@ -50,7 +52,7 @@ impl Collector {
             }
         } else if let Input::Letter(Letter::Inquire(inquiry)) = input {
             self.tick(worker, now);
-            let (id, part) = worker.status_part(&inquiry.query, TenantFilter::ALL);
+            let (id, part) = worker.view().status_part(&inquiry.query, TenantFilter::ALL);
             self.replies.push_back(report(inquiry.by, inquiry.ask, Part::Worker(id, part.into())));
         } else if let Some(input) = input.translate(convert) {
             worker.handle(now, input);
@@ -67,7 +69,7 @@ impl Collector {
 
     pub(super) fn poll(&mut self, worker: &mut Worker) -> Option<Action<Letter>> {
         while self.replies.is_empty() {
-            let action = super::server::poll_worker(worker)?;
+            let action = poll_worker(worker)?;
             let Action::Letter {
                 letter: Message::ControlPlane(ToControlPlane::AdminRequest(request)),
                 ..
@@ -84,7 +86,7 @@ impl Collector {
                 Some(job) if job.tenant().is_some() => Reason::InvalidQuery,
                 Some(Job::Status(query)) if writes => {
                     let mut query = StatusQuery::clone(query);
-                    query.gather_worker(worker, &Registry::default());
+                    query.gather_worker(&worker.view(), &Registry::default());
                     self.open.insert(ask, (query, request.deadline));
                     return inquire(Address::Node, &request);
                 }
@@ -109,6 +111,20 @@ impl Collector {
         query.missing_worker_count().filter(|silent| *silent == 0)?;
         Some(self.open.remove(&ask)?.0.finish(&mut self.worker_counters, self.settings.about))
     }
+}
+
+/// Polls a worker. `Letter` has no receipts for the usage of rate limits, so the worker confirms
+/// its own reports, and relies on the control plane's updates about exceeded limits.
+fn poll_worker(worker: &mut Worker) -> Option<Action<Message>> {
+    let action = worker.poll()?;
+    let Action::Letter {
+        letter: Message::ControlPlane(ToControlPlane::RateUsage(_, usage)), ..
+    } = action
+    else {
+        return Some(action);
+    };
+    worker.handle_rate_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
+    Some(ToControlPlane::Quota(QuotaRequest::CountRates(usage)).send())
 }
 
 fn respond(worker: &mut Worker, now: Instant, ask: QueryId, response: Response) {

@@ -73,9 +73,23 @@ impl Loads {
         }
     }
 
+    /// Returns the health of the connection to `target`, or `None` if the target must not be
+    /// chosen. `node_health` returns that result for another node.
+    pub(crate) fn path_health(
+        &self,
+        target: Target,
+        node_health: impl FnOnce(InstanceId) -> Option<PeerHealth>,
+    ) -> Option<PeerHealth> {
+        match target {
+            Target::Tunnel { .. } if self.is_degraded(target) => Some(PeerHealth::Suspect),
+            Target::Tunnel { .. } => Some(PeerHealth::Alive),
+            Target::Node(instance) => node_health(instance),
+        }
+    }
+
     /// Returns `true` if other targets are preferred to this tunnel, because it may be dead or its
     /// agent recently failed to reach the service.
-    pub(crate) fn is_degraded(&self, target: Target) -> bool {
+    fn is_degraded(&self, target: Target) -> bool {
         self.suspected.contains(&target) || self.avoided.iter().any(|(_, other)| *other == target)
     }
 
@@ -258,23 +272,20 @@ pub fn choose(
     tried: Option<FailedAttempt>,
     rng: &mut Rng,
 ) -> Option<Upstream> {
-    choose_with_sessions(upstreams, loads, standing, tried, &|_| 0, rng)
+    let path_health = |target| loads.path_health(target, &standing);
+    choose_with_sessions(upstreams, loads, path_health, tried, &|_| 0, rng)
 }
 
 /// Like [`choose`], but adds the result of `sessions` to the load of each target.
 pub(super) fn choose_with_sessions(
     upstreams: &[Upstream],
     loads: &Loads,
-    standing: impl Fn(InstanceId) -> Option<PeerHealth>,
+    path_health: impl Fn(Target) -> Option<PeerHealth>,
     tried: Option<FailedAttempt>,
     sessions: &dyn Fn(Target) -> u32,
     rng: &mut Rng,
 ) -> Option<Upstream> {
-    let health = |u: &Upstream| match u.place {
-        Target::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
-        Target::Tunnel { .. } => Some(PeerHealth::Alive),
-        Target::Node(instance) => standing(instance),
-    };
+    let health = |u: &Upstream| path_health(u.place);
     if let ([only], None) = (upstreams, tried) {
         return health(only).map(|_| *only);
     }
@@ -315,21 +326,14 @@ pub(super) fn choose_with_sessions(
 
 /// Chooses an upstream with session affinity, by rendezvous hashing.
 ///
-/// Returns the healthy upstream for which the hash of the upstream and `client` is highest. A
+/// Returns the candidate for which the hash of the upstream and `client` is highest. A
 /// client therefore keeps its upstream when other upstreams are removed, and rarely moves when one
 /// is added.
 pub(super) fn choose_sticky(
     client: &[u8],
     upstreams: &[Upstream],
-    loads: &Loads,
-    standing: impl Fn(InstanceId) -> Option<PeerHealth>,
-    tried: Option<FailedAttempt>,
+    is_candidate: impl Fn(&Upstream) -> bool,
 ) -> Option<Upstream> {
-    let healthy = |u: &&Upstream| match u.place {
-        _ if tried.is_some_and(|tried| tried.place == u.place) => false,
-        Target::Tunnel { .. } => !loads.is_degraded(u.place),
-        Target::Node(instance) => standing(instance) == Some(PeerHealth::Alive),
-    };
     let rank = |u: &&Upstream| {
         let (kind, number) = match u.place {
             Target::Tunnel { worker, conn } => (u64::from(worker.0) + 1, conn.number()),
@@ -337,7 +341,7 @@ pub(super) fn choose_sticky(
         };
         fnv1a(&[&kind.to_le_bytes()[..], &number.to_le_bytes(), client].concat())
     };
-    upstreams.iter().filter(healthy).max_by_key(rank).copied()
+    upstreams.iter().filter(|upstream| is_candidate(upstream)).max_by_key(rank).copied()
 }
 
 /// Returns `true` if `a` has a strictly lower weighted load than `b`. Cross-multiplies to avoid
@@ -366,19 +370,17 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn sticky_routing_survives_membership_changes_and_avoids_suspect_targets() {
+    fn sticky_routing_survives_membership_changes_and_skips_other_targets() {
         let node =
             |instance: u64| Upstream { place: Target::Node(InstanceId(instance)), weight: 1 };
-        let alive = |_| Some(PeerHealth::Alive);
-        let mut loads = Loads::new();
         let all: Vec<_> = (1..=9).map(node).collect();
         let mut counts = [0; 10];
         for client in 0..900_u64 {
             let name = client.to_le_bytes();
-            let pick = |some: &[Upstream], loads: &Loads| {
-                choose_sticky(&name, some, loads, alive, None).map(|upstream| upstream.place)
+            let pick = |some: &[Upstream]| {
+                choose_sticky(&name, some, |_| true).map(|upstream| upstream.place)
             };
-            let target = pick(&all, &loads).unwrap();
+            let target = pick(&all).unwrap();
             let Target::Node(instance) = target else { panic!("{target:?}") };
             counts[usize::try_from(instance.0).unwrap()] += 1;
             let fewer: Vec<_> = all
@@ -387,15 +389,15 @@ mod tests {
                 .filter(|u| u.place == target || client % 2 == 0)
                 .copied()
                 .collect();
-            assert_eq!(pick(&fewer, &loads), Some(target));
+            assert_eq!(pick(&fewer), Some(target));
         }
         assert!(counts[1..].iter().all(|count| (50..200).contains(count)), "{counts:?}");
         let tunnel =
             Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
         let both = [Upstream { place: tunnel, weight: 1 }, node(1)];
-        loads.suspect(tunnel);
         for client in 0..50_u64 {
-            let found = choose_sticky(&client.to_le_bytes(), &both, &loads, alive, None);
+            let found =
+                choose_sticky(&client.to_le_bytes(), &both, |upstream| upstream.place != tunnel);
             assert_eq!(found.map(|upstream| upstream.place), Some(Target::Node(InstanceId(1))));
         }
     }

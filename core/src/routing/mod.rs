@@ -85,7 +85,7 @@ mod shortcuts;
 mod target_table;
 mod tenant_filter;
 
-pub(crate) use availability::AgentState;
+pub(crate) use availability::{AgentState, EndpointAvailability};
 pub(crate) use choose::BUSY_DURATION;
 pub use choose::{FailedAttempt, Failure, Loads, choose};
 pub(crate) use distance::{AgentDistance, Distances, NodeDistances};

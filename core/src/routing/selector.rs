@@ -5,15 +5,14 @@ use super::distance::{Distances, Split};
 use super::peers::PeerHealth;
 use super::routes::{Target, Upstream};
 use super::sessions::CallProfile;
-use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 
 /// The inputs of load balancing for one attempt of a call.
 pub(crate) struct Selector<'a, F> {
     pub(crate) loads: &'a Loads,
-    /// Returns the health of another node, as for [`choose`](super::choose()).
-    pub(crate) standing: F,
+    /// Returns the health of the connection to a target, or `None` if the target must not be chosen.
+    pub(crate) path_health: F,
     pub(crate) tried: Option<FailedAttempt>,
     /// The number of times that an upstream has refused the call.
     pub(crate) refusals: u8,
@@ -22,7 +21,7 @@ pub(crate) struct Selector<'a, F> {
     pub(crate) distances: &'a Distances,
 }
 
-impl<F: Fn(InstanceId) -> Option<PeerHealth>> Selector<'_, F> {
+impl<F: Fn(Target) -> Option<PeerHealth>> Selector<'_, F> {
     /// Chooses among the nearest healthy upstreams, unless a distant one is much less loaded.
     ///
     /// The near upstreams are filtered first. A penalty in the power of two choices would not keep
@@ -30,7 +29,7 @@ impl<F: Fn(InstanceId) -> Option<PeerHealth>> Selector<'_, F> {
     #[inline]
     pub(crate) fn choose(&self, upstreams: &[Upstream], rng: &mut Rng) -> Option<Upstream> {
         let Some(Split { near, distant }) =
-            self.distances.split(upstreams, |one| self.is_usable(one))
+            self.distances.split(upstreams, |one| self.is_candidate(one))
         else {
             return self.balance(upstreams, rng);
         };
@@ -46,23 +45,20 @@ impl<F: Fn(InstanceId) -> Option<PeerHealth>> Selector<'_, F> {
 
     /// Chooses the same one of the nearest healthy upstreams for all calls of `client`.
     pub(crate) fn choose_sticky(&self, client: &[u8], upstreams: &[Upstream]) -> Option<Upstream> {
-        let split = self.distances.split(upstreams, |one| self.is_usable(one));
+        let split = self.distances.split(upstreams, |one| self.is_candidate(one));
         let near = split.as_ref().map_or(upstreams, |split| &split.near);
-        choose_sticky(client, near, self.loads, &self.standing, self.tried)
+        choose_sticky(client, near, |one| self.is_candidate(one))
     }
 
     fn balance(&self, upstreams: &[Upstream], rng: &mut Rng) -> Option<Upstream> {
         let sessions =
             |target| self.profile.map_or(0, |call| self.loads.competing_sessions(call, target));
-        choose_with_sessions(upstreams, self.loads, &self.standing, self.tried, &sessions, rng)
+        choose_with_sessions(upstreams, self.loads, &self.path_health, self.tried, &sessions, rng)
     }
 
-    fn is_usable(&self, upstream: &Upstream) -> bool {
-        let is_healthy = match upstream.place {
-            Target::Tunnel { .. } => !self.loads.is_degraded(upstream.place),
-            Target::Node(node) => (self.standing)(node) == Some(PeerHealth::Alive),
-        };
-        is_healthy && self.tried.is_none_or(|tried| tried.place != upstream.place)
+    fn is_candidate(&self, upstream: &Upstream) -> bool {
+        (self.path_health)(upstream.place) == Some(PeerHealth::Alive)
+            && self.tried.is_none_or(|tried| tried.place != upstream.place)
     }
 
     /// Returns the load that decides about spillover. It omits sessions, large bodies and the calls

@@ -48,6 +48,7 @@ impl Routes {
         chosen: Upstream,
         loads: &Loads,
         rank: impl Fn(Target) -> Rank,
+        has_healthy_path: impl Fn(Target) -> bool,
         rng: &mut Rng,
     ) -> Option<Target> {
         let all = self.substitutes(endpoint).iter();
@@ -63,7 +64,7 @@ impl Routes {
         }
         // If one shortcut is silent, keep using the others. The link may lead to the silent agent.
         let mut fit =
-            all.filter(|target| !loads.is_degraded(*target) && rank(*target) < Rank::Ejected);
+            all.filter(|target| has_healthy_path(*target) && rank(*target) < Rank::Ejected);
         let count = fit.clone().count();
         let best = if count > 1 {
             let all = fit.cycle().skip(to_usize(rng.below(to_u64(count)))).take(count);

@@ -7,6 +7,7 @@ use crate::basics::reason::Reason;
 use crate::cluster::management::Registry;
 use crate::node::api::admin::Edit;
 use crate::node::api::admin::Response;
+use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::cluster_query::{ClusterQuery as _, Context};
 use crate::node::api::problems::{self, Problems};
 use crate::node::control_plane::ControlPlane;
@@ -14,7 +15,6 @@ use crate::node::model::counters::{Counters, LinkState};
 use crate::node::model::status::entries::{NodeEntry, TunnelEntry};
 use crate::node::model::status::report::{ControlPlaneData, StatusReport, WorkerData};
 use crate::node::model::status::{BuildInfo, Format, Listing, Metrics, Query, listing};
-use crate::node::worker::Worker;
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 
 /// A query to one node, and the parts received so far.
@@ -55,7 +55,7 @@ impl StatusQuery {
         }
     }
 
-    pub(crate) fn gather_worker(&mut self, worker: &Worker, registry: &Registry) {
+    pub(crate) fn gather_worker(&mut self, worker: &dyn WorkerView, registry: &Registry) {
         let filter = TenantFilter::parse(self.tenant.as_deref(), registry);
         self.worker_parts.extend([worker.status_part(&self.query, filter)]);
         if let (Some(issuers), Query::Revoke(revocation)) =
@@ -66,7 +66,7 @@ impl StatusQuery {
     }
 
     /// Adds a worker's part of the list of problems, if the query needs that list.
-    pub(in crate::node) fn gather_problems(&mut self, worker: &Worker, cx: &Context<'_>) {
+    pub(in crate::node) fn gather_problems(&mut self, worker: &dyn WorkerView, cx: &Context<'_>) {
         if self.query == Query::Metrics {
             self.problems = Some(Box::new(Problems::UNNAMED.gather_worker(worker, cx)));
         }

@@ -2,31 +2,93 @@
 //! to queries, and delivers the responses.
 
 use super::Worker;
-use crate::basics::id::{ConnId, QueryId, WorkerId};
+use super::connections::Kind;
+use super::view::View;
+use crate::basics::id::{ConnId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::basics::unix_time::UnixTime;
+use crate::basics::varint::to_u64;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::admin::{Request, RequestOrigin, Response};
-use crate::node::api::cluster_query::Context;
+use crate::node::api::cluster_query::{Context, WorkerView};
 use crate::node::connections::check::Decision;
+use crate::node::connections::connection::Role;
 use crate::node::message::ToControlPlane;
-use crate::node::model::status::entries::TunnelEntry;
-use crate::node::model::status::report::{StatusReport, WorkerData};
-use crate::node::model::status::{Paging, Query, ShortcutKind, parse_tunnel_cursor};
+use crate::node::model::counters::{Counters, Relayed, Requests};
+use crate::node::model::counts::Counts;
+use crate::node::model::status::report::StatusReport;
 use crate::proxy::local_response::{self, Reply};
-use crate::routing::{Protocol, RouteKey, TenantFilter};
-use core::cmp::Ordering;
+use crate::routing::Protocol;
 use core::net::Ipv4Addr;
-use core::ops::Bound;
 
+/// The numbers that drivers and tests read.
+impl Worker {
+    /// Returns the number of open connections of all kinds.
+    pub fn connections(&self) -> usize {
+        self.conns.len()
+    }
+
+    /// Returns the number of connections to and from other nodes. Links stay open while idle.
+    pub fn links(&self) -> usize {
+        let kinds = self.conns.iter().map(|(_, entry)| &entry.kind);
+        kinds.filter(|kind| matches!(kind, Kind::Outbound(_) | Kind::Inbound(_))).count()
+    }
+
+    /// Returns the number of calls in flight that clients and other nodes started on this worker.
+    pub fn calls(&self) -> u64 {
+        self.router.calls()
+    }
+
+    /// Returns the counts of all client requests so far, by outcome.
+    #[doc(hidden)]
+    pub fn counts(&self) -> Counts {
+        let Requests { accepted, answered, failed, .. } = &self.reporter.counters().requests;
+        let under_way = self.calls_in_flight(|role| role == Role::Client);
+        Counts { begun: *accepted, answered: *answered, failed: failed.total(), under_way }
+    }
+
+    /// Returns the counts of all calls forwarded by other nodes so far, by outcome. Each such call
+    /// is a client request on the forwarding node.
+    #[doc(hidden)]
+    pub fn relayed(&self) -> Counts {
+        let Relayed { accepted, answered, failed, .. } = self.reporter.counters().relayed;
+        let under_way = self.calls_in_flight(|role| role != Role::Client);
+        Counts { begun: accepted, answered, failed, under_way }
+    }
+
+    /// Returns the number of calls in flight on the connections whose role satisfies the predicate
+    /// `counts`.
+    fn calls_in_flight(&self, counts: impl Fn(Role) -> bool) -> u64 {
+        let all = self.conns.iter().map(|(_, entry)| entry.connection());
+        all.filter(|one| counts(one.role())).map(|one| to_u64(one.calls_in_flight())).sum()
+    }
+
+    /// Returns a snapshot of the worker's metrics.
+    #[doc(hidden)]
+    pub fn counters(&self) -> Counters {
+        self.view().counters()
+    }
+
+    /// Returns what the status queries read from this worker.
+    pub(crate) fn view(&self) -> impl WorkerView {
+        let Self { io, conns, router, links, tunnels, shortcuts, authorizer, reporter, .. } = self;
+        View { io, conns, router, links, tunnels, shortcuts, authorizer, reporter }
+    }
+}
+
+/// Requests to the admin API.
 impl Worker {
     /// Passes a request to the control plane.
     pub(super) fn start_admin_request(&mut self, asker: RequestOrigin, mut request: Request) {
-        request.received_at = self.unix_time();
-        let (now, limits) = (self.clock.now(), &self.config.limits);
-        match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
-            Ok(()) => self.send_to_control_plane(ToControlPlane::AdminRequest(Arc::new(request))),
+        request.received_at = self.io.unix_time.map_or(0, UnixTime::as_unix);
+        let now = self.io.now();
+        let limits = &self.io.config.limits;
+        match self.admin_requests.open(now, (self.io.id, asker), &mut request, limits) {
+            Ok(()) => {
+                self.io.send_to_control_plane(ToControlPlane::AdminRequest(Arc::new(request)));
+            }
             Err(reason) => {
                 self.report_limit(ResourceLimit::ApiQueue, None);
                 self.deliver_reply(asker, local_response::error_response(reason, ""));
@@ -41,13 +103,13 @@ impl Worker {
         }
         self.deliver_reply(
             open.origin,
-            self.renderer.render_response(&self.config.node_id, &response),
+            self.io.config.renderer.render_response(&self.io.config.node_id, &response),
         );
     }
 
     /// Adds the node's fixed ports to the reports that list them.
     fn add_fixed_ports(&self, report: &mut StatusReport, is_for_tenant: bool) {
-        for (mut address, id) in self.config.fixed_ports.iter().cloned() {
+        for (mut address, id) in self.io.config.fixed_ports.iter().cloned() {
             if is_for_tenant {
                 // A port can be bound to an internal address.
                 address.set_ip(Ipv4Addr::UNSPECIFIED.into());
@@ -65,7 +127,11 @@ impl Worker {
 
     pub(super) fn deliver_reply(&mut self, (conn, serial): RequestOrigin, reply: Reply) {
         match serial {
-            Some(serial) => self.deliver_decision(conn, &Decision::Reply(serial, Box::new(reply))),
+            Some(serial) => self.conns.deliver_decision(
+                &self.io,
+                conn,
+                &Decision::Reply(serial, Box::new(reply)),
+            ),
             None => self.reply(conn, reply),
         }
     }
@@ -77,7 +143,8 @@ impl Worker {
     }
 
     pub(super) fn reply(&mut self, asker: ConnId, reply: Reply) {
-        self.with_connection(asker, |connection, now| connection.on_reply(now, reply));
+        self.conns
+            .with_connection(&self.io, asker, |connection, now| connection.on_reply(now, reply));
     }
 
     /// Sends this worker's part of the query with the number `query` to the control plane.
@@ -85,60 +152,12 @@ impl Worker {
         let Some(mut job) = request.job().cloned() else { return };
         if job.is_cluster_wide() {
             // The traffic arrives before the part, so a query sees every request so far.
-            self.report_traffic();
+            self.reporter.report_traffic(&mut self.io, &mut self.conns);
         }
-        let (node, registry) = (&self.config.node_id, &self.snapshot.registry);
-        let cx = Context { now: self.clock.now(), node_name: node, request, registry };
-        job.gather_worker(self, &cx);
-        self.send_to_control_plane(ToControlPlane::QueryResult(query, job));
-    }
-
-    /// Returns this worker's part of the result of `query`.
-    pub(crate) fn status_part(
-        &self,
-        query: &Query,
-        tenant: TenantFilter<'_>,
-    ) -> (WorkerId, WorkerData) {
-        let part = match query {
-            Query::Metrics => WorkerData::Counters(Box::new(self.counters())),
-            Query::Nodes(_) => WorkerData::Links(self.link_states()),
-            Query::Tunnels(paging) => self.tunnel_rows(paging, tenant),
-            Query::Revoke(revocation) => {
-                WorkerData::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
-            }
-            Query::Endpoints(_) | Query::Endpoint(_) | Query::Gossip | Query::Revocations(_) => {
-                WorkerData::Nothing
-            }
-        };
-        (self.id, part)
-    }
-
-    /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
-    /// after the page cursor.
-    fn tunnel_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
-        let after = paging.after.as_deref().and_then(parse_tunnel_cursor);
-        let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {
-            match self.id.cmp(&worker) {
-                Ordering::Less => Bound::Excluded((endpoint, u64::MAX)),
-                Ordering::Equal => Bound::Excluded((endpoint, number)),
-                Ordering::Greater => Bound::Included((endpoint, 0)),
-            }
-        });
-        let now = self.clock.now();
-        let row = |conn| self.conns.agent(conn)?.status_row((self.id, conn.number()), now);
-        // The peer of a spliced shortcut is another node, whose address a tenant must not see.
-        let is_shown =
-            |row: &TunnelEntry| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
-        let rows = |from: Bound<(RouteKey, u64)>| {
-            let behind = self.serving_tunnels.range((from, Bound::Unbounded));
-            let selected = behind.filter(|((key, _), _)| tenant.includes(&key.id));
-            selected.map(|(_, conn)| *conn).filter_map(row).filter(is_shown)
-        };
-        let total = if tenant.is_all() {
-            self.serving_tunnels.len()
-        } else {
-            rows(Bound::Unbounded).count()
-        };
-        WorkerData::Tunnels(rows(from).take(paging.limit.saturating_add(1)).collect(), total)
+        let node_name = &self.io.config.node_id;
+        let registry = &self.io.snapshot.registry;
+        let cx = Context { now: self.io.now(), node_name, request, registry };
+        job.gather_worker(&self.view(), &cx);
+        self.io.send_to_control_plane(ToControlPlane::QueryResult(query, job));
     }
 }

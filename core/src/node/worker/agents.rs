@@ -1,101 +1,100 @@
-//! Registration and removal of a worker's agent tunnels.
+//! Registers, moves and removes a worker's tunnels, including shortcuts.
 
-use super::Worker;
 use super::connections::{Kind, QuotaState};
-use crate::access::auth::{Revocation, Revoked, TokenName};
+use super::links::Dial;
+use super::reporter::Count;
+use super::router::Signal;
+use super::shedder::Relief;
+use super::{Worker, tunnels};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::interface::event::Shortcut;
+use crate::interface::host::Event;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
-use crate::node::connections::connection::Role;
+use crate::node::connections::connection::{Connection as _, Role};
+use crate::node::connections::shortcuts::{self, AGENT_ADDRESS_HEADER, splice::SpliceHalf};
 use crate::node::connections::tunnel::agent::AgentConnection;
-use crate::node::message::ToControlPlane;
+use crate::node::message::{ToControlPlane, ToWorker};
+use crate::protocols::head::Fields;
+use crate::protocols::http1::server::Request;
 use crate::protocols::rpc;
-use crate::routing::{Protocol, RouteChange, RouteKey, Target};
+use crate::protocols::tunnel::ClientHandshake;
+use crate::routing::{RouteChange, RouteKey, Target};
 
+/// Registration.
 impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy
     /// port.
     pub(super) fn register_agent(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
-        let admission = Admission::new(false, &self.config, &self.snapshot);
+        let admission = Admission::new(false, &self.io.config, &self.io.snapshot);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted_count += 1;
-        let now = self.clock.now();
+        let now = self.io.now();
         let (peer, http) = client.take_parts();
-        let seed = self.seed.fork_at("upstream", self.accepted_count);
+        let seed = self.io.seed.fork_at("upstream", self.accepted_count);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.authorizer.index_holder(conn, &entry.kind, None);
-        self.count_as_agent(conn, Role::Client);
-        self.sync_drain_step(conn);
-    }
-
-    /// Applies a function to an agent's connection, and schedules the connection for polling.
-    pub(super) fn with_agent(
-        &mut self,
-        id: ConnId,
-        act: impl FnOnce(&mut AgentConnection, Instant),
-    ) {
-        self.conns.with_agent(id, &self.snapshot, |agent| act(agent, self.clock.now()));
-    }
-
-    pub(super) fn report_restrictions(&mut self, conn: ConnId, restrictions: u16) {
-        let target = Target::Tunnel { worker: self.id, conn };
-        self.send_to_control_plane(ToControlPlane::AgentRestricted(target, restrictions));
+        self.adopt_as_agent(conn, Role::Client);
     }
 
     /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
     /// all workers.
-    pub(super) fn add_upstream(&mut self, conn: ConnId, key: RouteKey, holder: Option<InstanceId>) {
-        self.serving_tunnels.insert((key.clone(), conn.number()), conn);
-        self.counters.tunnels.opened += 1;
-        self.with_authorizer(|it, cx| it.track_tunnel(cx, conn, &key.id));
-        let target = Target::Tunnel { worker: self.id, conn };
+    pub(super) fn add_upstream(
+        &mut self,
+        conn: ConnId,
+        key: RouteKey,
+        bypassed_node: Option<InstanceId>,
+    ) {
+        self.tunnels.add(conn, key.clone());
+        self.reporter.count(Count::TunnelOpened);
+        self.with_authorizer(|authorizer, cx| authorizer.track_tunnel(cx, conn, &key.id));
+        let target = self.io.tunnel(conn);
         if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {
-            self.send_to_control_plane(ToControlPlane::AgentDeclared(target, declaration));
+            self.io.send_to_control_plane(ToControlPlane::AgentDeclared(target, declaration));
         }
-        if let Some(holder) = holder {
-            return self.add_substitute(conn, key.id, holder);
+        if let Some(instance) = bypassed_node {
+            let Some(kind) = self.conns.agent(conn).map(|agent| agent.shortcut_kind) else {
+                return;
+            };
+            let peer = self.router.peers().get(&instance);
+            let node = peer.map_or_else(|| format!("{:016x}", instance.0), |peer| peer.id.clone());
+            let shortcut = Shortcut { endpoint: key.id, node, kind };
+            return self.shortcuts.add(&mut self.io, conn, shortcut, instance);
         }
-        self.send_urls(conn, &key);
-        self.send_to_control_plane(ToControlPlane::UpstreamChanged(RouteChange::insert(
-            key, target, 1,
-        )));
-        if self.links.node_count() > 1 {
-            self.send_node_count(conn);
+        tunnels::send_urls(&self.io, &mut self.conns, conn, &key);
+        let change = RouteChange::insert(key, target, 1);
+        self.io.send_to_control_plane(ToControlPlane::UpstreamChanged(change));
+        let node_count = tunnels::node_count(self.router.peers());
+        if node_count > 1 {
+            tunnels::send_node_count(&self.io, &mut self.conns, conn, node_count);
         }
     }
 
-    /// Sends an agent the public URLs of its endpoint, if the node's configuration allows any.
-    pub(super) fn send_urls(&mut self, conn: ConnId, key: &RouteKey) {
-        let public = self.config.public_url.as_ref();
-        let urls = self.snapshot.urls(public, key);
-        let is_due = match key.protocol {
-            Protocol::Http => public.is_some(),
-            Protocol::Tcp | Protocol::Udp => self.config.public_ports.is_some(),
-        };
-        // A private tunnel refuses the connections of public ports.
-        if is_due && !self.conns.agent(conn).is_some_and(AgentConnection::is_private) {
-            self.with_agent(conn, |agent, now| {
-                agent.send_control_frame(now, rpc::Input::Urls(urls));
-            });
+    /// Records that a tunnel no longer serves an endpoint, and notifies the control plane.
+    pub(super) fn remove_upstream(&mut self, conn: ConnId, key: RouteKey, reason: Reason) {
+        self.tunnels.remove(conn, key.clone());
+        if !self.shortcuts.remove(&mut self.io, conn, reason) {
+            let change = RouteChange::remove(key, self.io.tunnel(conn));
+            self.io.send_to_control_plane(ToControlPlane::UpstreamChanged(change));
         }
     }
 
     /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
     pub(super) fn suspect_tunnel(&mut self, target: Target) {
-        self.loads.suspect(target);
+        self.router.on_signal(self.io.now(), Signal::Suspected(target));
         if let Target::Tunnel { worker, conn } = target
-            && worker == self.id
+            && worker == self.io.id
         {
-            let now = self.clock.now();
-            match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
+            let now = self.io.now();
+            match self.conns.kind_mut(conn) {
                 Some(Kind::Agent(agent)) => agent.mark_suspected(now),
                 Some(_) | None => {
-                    self.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
+                    self.io.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
                 }
             }
             self.conns.mark_dirty(conn);
@@ -106,46 +105,209 @@ impl Worker {
     pub(super) fn retire_tunnel(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let reserved = core::mem::replace(&mut entry.quota_state, QuotaState::Uncounted);
-        self.release_quota(conn, reserved);
-        self.retired_tunnels.insert(conn);
+        self.limiter.release_quota(&mut self.io, conn, reserved);
+        self.tunnels.retire(conn);
     }
 
-    /// Returns the number of serving tunnels that `revocation` closes.
-    pub(super) fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
-        if revocation.of != Revoked::Tunnels {
-            let tunnels = self.authorizer.revoked_tunnels(&self.conns, revocation);
-            return tunnels.filter(|agent| agent.is_serving()).count();
+    /// Updates the counts and the shutdown step of a connection that has become an agent's.
+    fn adopt_as_agent(&mut self, conn: ConnId, previous_role: Role) {
+        self.conns.update_role_counts(conn);
+        self.reporter.count(Count::BecameAgent(previous_role));
+        self.sync_drain_step(conn);
+    }
+}
+
+/// Moving peers to other nodes and workers.
+impl Worker {
+    /// Asks `count` random agents to reconnect elsewhere. Skips shortcuts and agents that were
+    /// already asked.
+    pub(super) fn shed_agents(&mut self, count: u64) {
+        if !self.lifecycle.is_serving() {
+            return;
         }
-        let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
-        keys.iter().flatten().map(|key| self.local_tunnel_count(key)).sum()
+        let movable = self.conns.select(|entry| {
+            matches!(&entry.kind, Kind::Agent(agent) if agent.can_move() && agent.bypassed_node().is_none())
+        });
+        let mut idle = Vec::new();
+        for conn in self.shedder.select_count(movable, count) {
+            // Repeated requests would leave a busy agent with too many draining tunnels.
+            idle.extend(self.conns.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
+            self.ask_to_move(conn);
+        }
+        if !idle.is_empty() {
+            self.io.send_to_control_plane(ToControlPlane::AskedToMove(idle));
+        }
     }
 
-    /// Returns the issuers of the tunnels that `revocation` would close.
-    pub(in crate::node) fn affected_issuers(&self, of: &Revocation) -> BTreeSet<TokenName> {
-        let tunnels = self.authorizer.revoked_tunnels(&self.conns, of);
-        tunnels
-            .filter_map(AgentConnection::credentials)
-            .map(|it| it.2.grant().subject_namespace())
-            .collect()
+    /// Asks the agent of a tunnel to reconnect elsewhere, unless it was already asked.
+    pub(super) fn ask_to_move(&mut self, conn: ConnId) {
+        if self.conns.agent(conn).is_some_and(AgentConnection::can_move) {
+            self.conns.with_agent(&self.io, conn, AgentConnection::ask_to_move);
+        }
     }
 
-    /// Closes the tunnels that match a predicate, including draining ones, and aborts their calls.
-    pub(super) fn disconnect_if(&mut self, is_match: impl Fn(&AgentConnection) -> bool) {
-        for conn in self.conns.ids().collect::<Vec<_>>() {
-            if self.conns.agent(conn).is_some_and(&is_match) {
-                self.with_agent(conn, AgentConnection::disconnect);
+    pub(super) fn ask_all_to_move(&mut self) {
+        for conn in self.conns.all_ids() {
+            self.ask_to_move(conn);
+        }
+    }
+
+    pub(super) fn defer_moves(&mut self) {
+        for conn in self.conns.all_ids() {
+            self.conns.with_agent(&self.io, conn, |agent, _| agent.defer_move());
+        }
+    }
+
+    /// Sheds clients that have been active since the given time. If there are none, requests the
+    /// control plane's permission to move agents.
+    pub(super) fn shed_clients(&mut self, since: Instant) {
+        let clients = self.active_connections(Role::Client, since);
+        let agents = self.active_connections(Role::Agent, since);
+        match self.shedder.relieve(&clients, agents.len()) {
+            Some(Relief::Clients(clients)) => {
+                for conn in clients {
+                    self.request_reconnect(conn);
+                }
+            }
+            Some(Relief::Agents) => {
+                self.io.send_to_control_plane(ToControlPlane::MoveAgents {
+                    worker: self.io.id,
+                    since,
+                });
+            }
+            None => {}
+        }
+    }
+
+    /// Sheds agents that have been active since the given time.
+    pub(super) fn move_agents(&mut self, since: Instant) {
+        let agents = self.active_connections(Role::Agent, since);
+        for conn in self.shedder.select_fraction(&agents) {
+            self.request_reconnect(conn);
+        }
+    }
+
+    /// Asks a peer to move to a new connection, without interrupting its calls.
+    pub(super) fn request_reconnect(&mut self, conn: ConnId) {
+        if let Some(entry) = self.conns.get_mut(conn) {
+            entry.connection_mut().request_reconnect(self.io.now());
+            self.expire_splice(conn);
+            self.conns.mark_dirty(conn);
+        }
+    }
+
+    fn active_connections(&self, role: Role, since: Instant) -> Vec<ConnId> {
+        self.conns.select(|entry| entry.last_io >= since && entry.connection().role() == role)
+    }
+}
+
+/// Shortcuts.
+impl Worker {
+    /// Performs a request of the connection `conn`.
+    pub(super) fn handle_shortcut(&mut self, conn: ConnId, action: shortcuts::Action) {
+        match action {
+            shortcuts::Action::Splice(admitted) => self.start_splice(conn, *admitted),
+            shortcuts::Action::AcceptSplice(request) => self.accept_splice(conn, &request),
+            shortcuts::Action::Relay(to, passed) => {
+                if let Some(Kind::Splice(half)) = self.conns.kind_mut(to) {
+                    half.on_splice_message(self.io.now(), passed);
+                    self.conns.mark_dirty(to);
+                }
             }
         }
     }
 
-    /// Records that a tunnel no longer serves an endpoint, and notifies the control plane.
-    pub(super) fn remove_upstream(&mut self, conn: ConnId, key: RouteKey, reason: Reason) {
-        self.serving_tunnels.remove(&(key.clone(), conn.number()));
-        if !self.remove_substitute(conn, reason) {
-            let target = Target::Tunnel { worker: self.id, conn };
-            self.send_to_control_plane(ToControlPlane::UpstreamChanged(RouteChange::remove(
-                key, target,
-            )));
+    /// Counts a call that `link` has forwarded to `tunnel`. After enough calls, offers the tunnel's
+    /// agent a shortcut to the node at the other end of the link.
+    pub(super) fn count_toward_shortcut(
+        &mut self,
+        link: ConnId,
+        tunnel: Target,
+        endpoint: &RouteKey,
+    ) {
+        let tunnel_count = || self.router.local_tunnel_count(endpoint);
+        if let Some(Kind::Inbound(inbound)) = self.conns.get(link).map(|entry| &entry.kind)
+            && let Some(entry_node) = inbound.entry_node
+            && self.shortcuts.should_offer(&self.io, link, tunnel, endpoint, tunnel_count)
+        {
+            self.offer_shortcut(tunnel, entry_node, true);
+        }
+    }
+
+    /// Offers the agent of `tunnel` a shortcut to the entry node `entry_node`, or withdraws the
+    /// offer.
+    pub(super) fn offer_shortcut(
+        &mut self,
+        tunnel: Target,
+        entry_node: InstanceId,
+        should_open: bool,
+    ) {
+        let Target::Tunnel { worker, conn } = tunnel else { return };
+        if worker == self.io.id {
+            self.conns.with_agent(&self.io, conn, |agent, now| {
+                agent.send_control_frame(now, rpc::Input::Shortcut(entry_node, should_open));
+            });
+        } else {
+            let message = ToWorker::OfferShortcut { tunnel, entry_node, should_open };
+            self.io.actions.push_back(message.send(worker));
+        }
+    }
+
+    /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
+    fn start_splice(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
+        let AdmittedRegistration { key, response, token, shortcut, origin } = admitted;
+        let now = self.io.now();
+        let may = self.shortcuts.may_splice(&key) && self.router.local_tunnel_count(&key) > 0;
+        if let Some(shortcut) =
+            shortcut.filter(|shortcut| may && self.router.can_dial(now, shortcut.entry_node, &key))
+            && let Some(Kind::Agent(agent)) = self.conns.kind_mut(conn)
+            && let Some((peer, early, outbox)) = agent.switch_to_raw(now, response)
+            && let Some(Dial { conn: other, to, seed }) = self.dial_peer(shortcut.entry_node)
+        {
+            let mut more = Fields::new();
+            shortcut.write_header(&mut more);
+            origin.protection.write_header(&mut more);
+            more.push(AGENT_ADDRESS_HEADER.as_bytes(), peer.to_string().as_bytes());
+            if let Some((token, _)) = token {
+                more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());
+            }
+            let limits = || Arc::clone(&self.io.config.limits);
+            let host = to.to_string();
+            let target = format!("/pico/v1/listener/{}", key.id);
+            let asks =
+                ClientHandshake::new(now, &mut seed.into_rng(), &host, &target, &more, limits());
+            let half = SpliceHalf::for_node(now, conn, asks, limits());
+            self.conns.insert(other, Kind::Splice(Box::new(half)));
+            let mut half = SpliceHalf::for_agent(now, other, outbox, limits());
+            half.on_socket_event(now, Event::Received(early));
+            if let Some(entry) = self.conns.get_mut(conn) {
+                entry.kind = Kind::Splice(Box::new(half));
+            }
+            self.shortcuts.add_splice(conn, shortcut.entry_node, key);
+            self.conns.update_role_counts(other);
+            self.conns.mark_dirty(other);
+        } else {
+            self.remove_connection(conn);
+        }
+    }
+
+    /// Asks an agent to close the connection `conn`, if it is spliced. This node cannot insert
+    /// frames into a splice, so it sends the request on the endpoint's regular tunnels.
+    fn expire_splice(&mut self, conn: ConnId) {
+        let Some((entry_node, endpoint)) = self.shortcuts.splice(conn).cloned() else { return };
+        for upstream in self.router.routes().upstreams(&endpoint).to_vec() {
+            self.offer_shortcut(upstream.place, entry_node, false);
+        }
+    }
+
+    /// Converts a connection on which another node relays a shortcut into an agent connection.
+    fn accept_splice(&mut self, conn: ConnId, request: &Request) {
+        if let Some(entry) = self.conns.get_mut(conn)
+            && let Kind::Inbound(link) = &mut entry.kind
+            && let Some(agent) = link.switch_to_agent(request)
+        {
+            entry.kind = Kind::Agent(Box::new(agent));
+            self.adopt_as_agent(conn, Role::Peer);
         }
     }
 }

@@ -1,214 +1,193 @@
-//! Call routing within a worker: chooses a target for each call and delivers its stream events.
+//! Takes each call through the limiter and the router, and delivers its stream events.
 
 use super::Worker;
 use super::connections::{Entry, Kind};
-use super::pings::Pings;
-use super::selection::{Attempt, Choice};
-use super::waits::Wait;
+use super::limiter::{RateCheck, RateVerdict, Request, Wait};
+use super::reporter::Count;
+use super::router::{Attempt, PingEvent, Placement, Router, Verdict};
 use crate::access::auth::TokenName;
+use crate::access::quotas::{RateKey, RateReceipt};
 use crate::basics::id::ConnId;
 use crate::basics::outbox::release_read_buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::{to_u64, to_usize};
+use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Connection, Role};
 use crate::node::message::{CallId, PendingCall, ToControlPlane, ToWorker};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, RoutingResult, UnsentBody};
-use crate::routing::{FailedAttempt, HEADER, LoadTag, Protocol, RouteKey, Target};
+use crate::routing::Target;
 
+/// Starting calls.
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
     /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<TokenName>) {
-        if self.connection_role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none()
-        {
-            self.rate_limit_call(pending, token);
+        if self.conns.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
+            self.check_rates(RateCheck::for_call(&self.io, pending, token));
         } else {
             self.route_call(pending, false);
         }
     }
 
-    fn report_ejections(&mut self) {
-        while let Some(ejection) = self.health.poll() {
-            self.send_to_control_plane(ToControlPlane::Ejection(ejection));
+    /// Continues, refuses or defers a request.
+    pub(super) fn check_rates(&mut self, check: RateCheck) {
+        match self.limiter.check_rates(self.io.now(), check) {
+            RateVerdict::Allowed(Request::Call(pending)) => self.route_call(pending, false),
+            RateVerdict::Allowed(Request::Admission(conn, serial)) => {
+                self.conns.deliver_decision(&self.io, conn, &Decision::Quota(serial, Ok(())));
+            }
+            RateVerdict::Deferred => {}
+            RateVerdict::Refused(request, key) => self.refuse_over_rate(&request, &key),
         }
     }
 
-    /// Starts a call at the best upstream.
-    ///
-    /// If this worker has no upstream, it asks the control plane, which learns of new upstreams
-    /// first. That makes an agent reachable from every worker as soon as it is online. A call
-    /// forwarded by another node goes only to a local tunnel, and is never forwarded again.
-    pub(super) fn route_call(&mut self, mut pending: Box<PendingCall>, node_asked: bool) {
-        let caller = self.conns.get(pending.call.conn).map(Entry::connection);
-        // Drop the call if its connection has since closed or become an agent connection.
-        let asks = |caller: &&dyn Connection| !caller.is_closed() && caller.role() != Role::Agent;
-        let Some(caller) = caller.filter(asks) else { return };
-        let forwarded = caller.role() != Role::Client;
-        let known = caller.call(pending.call.serial);
-        let mut refused_at = known.map_or(&[][..], Call::refusing_targets).to_vec();
-        let refusals = known.map_or(0, Call::refusals);
-        let resumes = known.is_some_and(|call| call.record.is_resumption);
-        let holder = known.and_then(Call::node_bypassed_by_lost_substitute);
-        if !forwarded {
-            self.extend_drain_delay();
-        }
-        if !node_asked && pending.tried.is_some() {
-            self.counters.calls.retried += 1;
-        }
-        let now = self.clock.now();
-        self.loads.expire(now);
-        if resumes {
-            return self.route_resumption(*pending, &refused_at, forwarded);
-        }
-        if pending.endpoint.protocol == Protocol::Udp
-            && self.search_udp_session(&mut pending, &mut refused_at, forwarded)
-        {
-            return;
-        }
-        if holder.is_some_and(|holder| !self.reroute_lost_call(holder, &mut pending, node_asked)) {
-            return self.await_upstream(pending);
-        }
-        let is_healthy = |target| self.links.is_healthy(now, target, &self.loads);
-        let silent_nodes = self.links.silent_nodes();
-        let ranking =
-            self.health.rank(now, (&pending, forwarded), &self.routes, silent_nodes, is_healthy);
-        self.report_ejections();
-        for target in &ranking.targets_to_ping {
-            self.send_ping(&pending, *target);
-        }
-        let attempt = Attempt { forwarded, node_asked, refusals, refused_at };
-        let Some(choice) = self.choose_upstream(&pending, attempt, &ranking) else {
-            if node_asked {
-                return self.refuse_unrouted(&pending, forwarded);
+    /// Applies the control plane's receipts, and retries the requests that wait for them.
+    pub(crate) fn handle_rate_receipts(&mut self, receipts: &[RateReceipt]) {
+        for receipt in receipts {
+            self.limiter.on_rate_receipt(self.io.now(), receipt);
+            while let Some(check) = self.limiter.next_resumed(self.io.now(), &receipt.key) {
+                if !self.is_abandoned(check.request()) {
+                    self.check_rates(check);
+                }
             }
-            return self.await_upstream(pending);
-        };
-        let Choice { upstream: chosen, load_tag, has_alternative, is_sticky, may_substitute } =
-            choice;
-        let (target, holder) = if may_substitute && pending.endpoint.protocol == Protocol::Http {
-            self.resolve_shortcut(&pending, chosen, &ranking, forwarded)
-        } else {
-            (chosen.place, None)
-        };
-        let PendingCall { call, mut head, end, endpoint, .. } = *pending;
-        if target.is_remote() {
-            head.fields.push(HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
-        let watched = (has_alternative || holder.is_some()).then(|| (call, endpoint.clone()));
-        if self.notify_routed(
-            call,
-            Some(RoutingResult {
-                target,
-                bypassed_node: holder,
-                load_tag,
-                endpoint,
-                head: head.clone(),
-            }),
-        ) {
-            self.loads.begin_for(target, holder, load_tag);
-            if let Some(watched) = watched {
-                self.health.watch_attempt(now, watched, chosen, (target, holder), is_sticky);
-            }
-            self.counters.count_call_to(target);
-            self.send_to_callee(target, call, StreamEvent::Request { head, end });
-        }
-    }
-
-    /// Passes a call to the control plane, which returns it once it has an upstream or cannot
-    /// expect one.
-    #[cold]
-    fn await_upstream(&mut self, pending: Box<PendingCall>) {
-        self.waits.begin(self.clock.now(), Wait::Upstream(pending.call));
-        self.send_to_control_plane(ToControlPlane::FindUpstream(pending));
     }
 
     /// Routes a call that the control plane has returned.
     pub(super) fn retry_routing(&mut self, pending: Box<PendingCall>) {
-        self.waits.finish(Wait::Upstream(pending.call));
+        self.limiter.finish_wait(Wait::Upstream(pending.call));
         self.route_call(pending, true);
-    }
-
-    /// Sends a call that resumes a TCP connection to an upstream that it has not `tried` yet. The
-    /// choice ignores the load, which would favor a dead tunnel on every attempt.
-    #[cold]
-    fn route_resumption(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
-        let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
-        let tried: BTreeSet<_> = tried.iter().map(|tried| tried.place).collect();
-        let targets = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
-        let (healthy, others): (Vec<_>, Vec<_>) = targets
-            .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))
-            .partition(|target| {
-                self.links.is_healthy(now, *target, &self.loads)
-                    && !self.is_silent(&endpoint, *target)
-            });
-        let targets = if healthy.is_empty() { others } else { healthy };
-        let target = targets.get(to_usize(self.rng.below(to_u64(targets.len())))).copied();
-        let found = target.map(|target| RoutingResult {
-            target,
-            bypassed_node: None,
-            load_tag: LoadTag::new(&endpoint, target, None),
-            endpoint,
-            head: head.clone(),
-        });
-        if let (true, Some(target)) = (self.notify_routed(call, found), target) {
-            self.loads.begin(target);
-            self.counters.count_call_to(target);
-            self.send_to_callee(target, call, StreamEvent::Request { head, end });
-        }
-    }
-
-    /// Tells a caller on this worker that its call has no upstream.
-    fn refuse_unrouted(&mut self, pending: &PendingCall, forwarded: bool) {
-        let PendingCall { call, endpoint, tried, .. } = pending;
-        let is_served = |key: &RouteKey| {
-            key.protocol != Protocol::Udp && !self.routes.upstreams(key).is_empty()
-        };
-        // The target of a CONNECT request can also be the host name of an HTTP endpoint.
-        let host = Some(endpoint.id.as_str()).filter(|_| endpoint.protocol == Protocol::Tcp);
-        let by_host = || host?.split_once('.')?.0.parse().ok().map(RouteKey::http);
-        if !forwarded
-            && tried.is_none()
-            && endpoint.protocol != Protocol::Udp
-            && !is_served(endpoint)
-            && RouteKey::for_all_protocols(&endpoint.id).iter().chain(&by_host()).any(is_served)
-        {
-            return self
-                .with_connection(call.conn, |it, now| it.on_wrong_protocol(now, call.serial));
-        }
-        self.notify_routed(*call, None);
     }
 
     /// Notifies a caller on this worker of its call's target, if any. Returns whether the call
     /// should still be sent.
-    pub(super) fn notify_routed(&mut self, call: CallId, placement: Option<RoutingResult>) -> bool {
-        let now = self.clock.now();
-        let Some(entry) = self.conns.get_mut(call.conn) else { return false };
-        let goes = entry.refreshed_connection(now, self.unix_time, &self.snapshot).on_routed(
-            now,
-            call.serial,
-            placement,
-        );
-        self.conns.mark_dirty(call.conn);
-        goes
+    pub(super) fn notify_routed(&mut self, call: CallId, result: Option<RoutingResult>) -> bool {
+        let notify = |caller: &mut dyn Connection, now| caller.on_routed(now, call.serial, result);
+        self.conns.with_connection(&self.io, call.conn, notify).unwrap_or(false)
     }
 
+    fn refuse_over_rate(&mut self, request: &Request, key: &RateKey) {
+        // A client can make up any number of names, which must not displace the real endpoints.
+        let endpoint = if let Request::Call(pending) = request
+            && self.router.is_online(&pending.endpoint)
+        {
+            Some(&pending.endpoint.id)
+        } else {
+            None
+        };
+        self.reporter.report_quota(&mut self.io, key.limit(), endpoint, || key.format_owner());
+        let (conn, serial) = request.origin();
+        self.conns.deliver_decision(&self.io, conn, &Decision::Quota(serial, Err(key.limit())));
+    }
+
+    /// Returns whether a deferred call was aborted or answered in the meantime. Its serial number
+    /// can belong to the connection's next request by now.
+    fn is_abandoned(&self, request: &Request) -> bool {
+        let Request::Call(pending) = request else { return false };
+        let call = self.conns.call(pending.call);
+        !call.is_some_and(Call::is_routing)
+    }
+
+    /// Starts a call at the target that the router chooses. The call `has_waited` if the control
+    /// plane has returned it.
+    fn route_call(&mut self, mut pending: Box<PendingCall>, has_waited: bool) {
+        let call = pending.call;
+        let Some(attempt) = self.describe_attempt(call, has_waited) else { return };
+        let now = self.io.now();
+        if !attempt.is_forwarded {
+            self.lifecycle.extend_drain_delay(now);
+        }
+        if !has_waited && pending.tried.is_some() {
+            self.reporter.count(Count::CallRetried);
+        }
+        let link_rtt = |node| self.links.min_rtt(&self.conns, node);
+        let decision = self.router.choose(now, &mut pending, attempt, link_rtt, &mut self.rng);
+        if decision.forgets_refusals {
+            self.conns.with_connection(&self.io, call.conn, |caller, _| {
+                caller.visit_calls(&mut Call::forget_refusals);
+            });
+        }
+        self.report_ejections();
+        for ping in decision.pings {
+            self.send_ping_event(ping);
+        }
+        match decision.verdict {
+            Verdict::Send(placement) => self.start_attempt(*pending, placement),
+            Verdict::Wait => {
+                self.limiter.begin_wait(now, Wait::Upstream(call));
+                self.io.send_to_control_plane(ToControlPlane::FindUpstream(pending));
+            }
+            Verdict::NoUpstream => _ = self.notify_routed(call, None),
+            Verdict::WrongProtocol => {
+                self.conns.with_connection(&self.io, call.conn, |caller, now| {
+                    caller.on_wrong_protocol(now, call.serial);
+                });
+            }
+        }
+    }
+
+    /// Returns what the router must know about a call. Returns `None` if the call's connection has
+    /// since closed or become an agent's.
+    #[inline]
+    fn describe_attempt(&self, call: CallId, has_waited: bool) -> Option<Attempt> {
+        let caller = self.conns.get(call.conn).map(Entry::connection)?;
+        let role = caller.role();
+        if caller.is_closed() || role == Role::Agent {
+            return None;
+        }
+        let known = caller.call(call.serial);
+        Some(Attempt {
+            is_forwarded: role != Role::Client,
+            has_waited,
+            is_resumption: known.is_some_and(|call| call.record.is_resumption),
+            refusals: known.map_or(0, Call::refusals),
+            refused_at: known.map_or(&[][..], Call::refusing_targets).to_vec(),
+            lost_shortcut_to: known.and_then(Call::node_bypassed_by_lost_substitute),
+        })
+    }
+
+    /// Sends a call to its target, unless the caller no longer waits for the call.
+    #[inline]
+    fn start_attempt(&mut self, pending: PendingCall, placement: Placement) {
+        let PendingCall { call, head, end, endpoint, .. } = pending;
+        let Placement { target, bypassed_node, load_tag, may_cause_shortcut, .. } = placement;
+        if may_cause_shortcut {
+            self.count_toward_shortcut(call.conn, target, &endpoint);
+        }
+        let result =
+            RoutingResult { target, bypassed_node, load_tag, endpoint, head: head.clone() };
+        if self.notify_routed(call, Some(result)) {
+            self.router.begin_attempt(self.io.now(), call, placement);
+            self.reporter.count(Count::CallSent(target));
+            self.send_to_callee(target, call, StreamEvent::Request { head, end });
+        }
+    }
+
+    fn report_ejections(&mut self) {
+        while let Some(ejection) = self.router.poll_ejection() {
+            self.io.send_to_control_plane(ToControlPlane::Ejection(ejection));
+        }
+    }
+}
+
+/// Delivering stream events.
+impl Worker {
     /// Sends a caller's stream event to the target.
     ///
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
     pub(super) fn send_to_callee(&mut self, target: Target, call: CallId, event: StreamEvent) {
-        self.health.observe_caller(self.clock.now(), call, &event);
+        self.router.observe_caller(self.io.now(), call, &event);
         self.report_ejections();
-        if self.has_tenants() {
-            self.shape_caller_event(call, &event);
+        if self.io.has_tenants() {
+            self.limiter.shape_caller_event(&self.io, call, &event);
         }
         let waits = !matches!(event, StreamEvent::Request { .. })
-            || self.connection_role(call.conn) == Some(Role::Client);
+            || self.conns.role(call.conn) == Some(Role::Client);
         match target {
             Target::Node(instance) => self.send_over_link(instance, call, event),
-            Target::Tunnel { worker, conn } if worker == self.id => {
+            Target::Tunnel { worker, conn } if worker == self.io.id => {
                 self.on_caller_event(conn, call, event, waits);
             }
             Target::Tunnel { worker, conn: to } => {
@@ -217,7 +196,7 @@ impl Worker {
                 } else {
                     ToWorker::RelayedRequest { to, call, event }
                 };
-                self.actions.push_back(message.send(worker));
+                self.io.actions.push_back(message.send(worker));
             }
         }
     }
@@ -231,8 +210,8 @@ impl Worker {
         event: StreamEvent,
         waits: bool,
     ) {
-        if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.on_caller_event(self.clock.now(), call, event, waits, &self.routes);
+        if let Some(Kind::Agent(agent)) = self.conns.kind_mut(conn) {
+            agent.on_caller_event(self.io.now(), call, event, waits, self.router.routes());
             self.conns.mark_dirty(conn);
         } else if matches!(event, StreamEvent::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
@@ -242,7 +221,7 @@ impl Worker {
 
     /// Sends a callee's stream event to the caller.
     pub(super) fn send_to_caller(&mut self, call: CallId, mut event: StreamEvent) {
-        if call.worker == self.id {
+        if call.worker == self.io.id {
             return self.on_callee_event(call, event);
         }
         // Copy small data out of the shared read buffer. Otherwise the message would keep the whole
@@ -250,18 +229,21 @@ impl Worker {
         if let StreamEvent::Data { bytes, .. } = &mut event {
             release_read_buffer(bytes);
         }
-        self.actions.push_back(ToWorker::CalleeEvent { call, event }.send(call.worker));
+        self.io.actions.push_back(ToWorker::CalleeEvent { call, event }.send(call.worker));
     }
 
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
     pub(super) fn on_callee_event(&mut self, call: CallId, event: StreamEvent) {
-        if Pings::is_ping(call) {
-            return self.on_ping_event(call, &event);
+        if Router::is_ping(call) {
+            if let Some(reset) = self.router.on_ping_event(self.io.now(), call, &event) {
+                self.send_ping_event(reset);
+            }
+            return;
         }
-        self.health.observe_callee(self.clock.now(), call, &event);
+        self.router.observe_callee(self.io.now(), call, &event);
         self.report_ejections();
-        if self.has_tenants() && !matches!(event, StreamEvent::Response { .. }) {
+        if self.io.has_tenants() && !matches!(event, StreamEvent::Response { .. }) {
             return self.shape_callee_event(call, event);
         }
         self.deliver_to_caller(call, event);
@@ -269,18 +251,14 @@ impl Worker {
 
     /// Delivers a callee's stream event that no bandwidth limit delays any longer.
     #[inline]
-    pub(super) fn deliver_to_caller(&mut self, call: CallId, event: StreamEvent) {
-        let now = self.clock.now();
+    fn deliver_to_caller(&mut self, call: CallId, event: StreamEvent) {
         if let Some(mut remainder) = self.unsent_bodies.remove(&call) {
             remainder.on_callee_event(&event);
             self.forward_unsent_body(call, remainder);
-        } else if let Some(entry) = self.conns.get_mut(call.conn) {
-            entry.refreshed_connection(now, self.unix_time, &self.snapshot).on_callee_event(
-                now,
-                call.serial,
-                event,
-            );
-            self.conns.mark_dirty(call.conn);
+        } else {
+            self.conns.with_connection(&self.io, call.conn, |caller, now| {
+                caller.on_callee_event(now, call.serial, event);
+            });
         }
     }
 
@@ -291,9 +269,50 @@ impl Worker {
             self.send_to_callee(remainder.target(), call, event);
         }
         if remainder.is_finished() {
-            self.loads.release(remainder.target(), remainder.load_tag());
+            self.router.release(remainder.target(), remainder.load_tag());
         } else {
             self.unsent_bodies.insert(call, remainder);
+        }
+    }
+
+    pub(super) fn send_ping_event(&mut self, ping: PingEvent) {
+        self.send_to_callee(ping.target, ping.call, ping.event);
+    }
+
+    /// Delivers the delayed events that are due.
+    pub(super) fn tick_shaper(&mut self) {
+        if self.io.has_tenants() && !self.lifecycle.is_stopped() {
+            self.limiter.tick_shaper(&self.io);
+            self.deliver_released();
+        }
+    }
+
+    /// Delivers the shaper's events and its report. Returns whether there were any.
+    #[inline]
+    pub(super) fn pump_shaper(&mut self) -> bool {
+        let has_output = self.limiter.has_shaper_output() && !self.lifecycle.is_stopped();
+        if has_output {
+            self.deliver_released();
+            self.limiter.report_bandwidth(&mut self.io);
+        }
+        has_output
+    }
+
+    /// Delivers a callee's event now, or when its tenant's bandwidth allows.
+    #[inline(never)]
+    fn shape_callee_event(&mut self, call: CallId, event: StreamEvent) {
+        if let Some(event) = self.limiter.shape_callee_event(&self.io, &self.conns, call, event) {
+            self.deliver_to_caller(call, event);
+        } else {
+            // The delayed data counts as the connection's when it is next measured.
+            self.conns.mark_dirty(call.conn);
+            self.deliver_released();
+        }
+    }
+
+    fn deliver_released(&mut self) {
+        while let Some((call, event)) = self.limiter.poll_released() {
+            self.deliver_to_caller(call, event);
         }
     }
 }

@@ -1,48 +1,68 @@
-//! Passes the actions of connections, and the messages of other threads, to their handlers.
+//! Passes the actions of connections, the messages of other threads and the steps of the shutdown
+//! to the worker's parts.
 
 use super::Worker;
-use super::authorizer::Authorizer;
-use super::authorizer::VerificationShare;
-use crate::access::quotas::Owner;
+use super::authorizer::{Authorizer, VerificationShare};
+use super::connections::QuotaState;
+use super::lifecycle::{Lifecycle, Step, Survey};
+use super::limiter::RateCheck;
+use super::reporter::Count;
+use super::router::Signal;
+use crate::access::auth::Token;
+use crate::access::auth::principal::{Principal, TokenError};
+use crate::access::quotas::{Owner, QuotaDecision};
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+use crate::basics::varint::to_u64;
 use crate::interface::host::{self, Port};
 use crate::node::connections::check::Check;
-use crate::node::connections::connection::Action;
+use crate::node::connections::connection::{Action, Role};
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::message::{DriverRequest, ToControlPlane, ToWorker};
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::local_response;
-use crate::routing::{RouteKey, Target};
+use crate::routing::{EndpointId, RouteKey};
 
 impl Worker {
     pub(super) fn perform_action(&mut self, conn: ConnId, action: Action) {
         match action {
-            Action::RouteCall(sought, token) => self.begin_call(sought, token),
+            Action::RouteCall(pending, token) => self.begin_call(pending, token),
             Action::Check(check) => self.start_check(conn, check),
             Action::LogLogin(notice) => {
-                self.actions.push_back(DriverRequest::LogLogin(notice).send());
+                self.io.actions.push_back(DriverRequest::LogLogin(notice).send());
             }
             Action::ToCallee(target, call, stream_event) => {
                 self.send_to_callee(target, call, stream_event);
             }
             Action::ToCaller(call, stream_event) => self.send_to_caller(call, stream_event),
             Action::DetachBody(call, rest) => self.forward_unsent_body(call, rest),
-            Action::ReleaseTarget(target, tag) => self.loads.release(target, tag),
-            Action::BeginSession(target, tag) => self.loads.begin_session(target, tag),
-            Action::AvoidTarget(target) => self.loads.avoid(self.clock.now(), target),
+            Action::ReleaseTarget(target, tag) => self.router.release(target, tag),
+            Action::BeginSession(target, tag) => self.router.begin_session(target, tag),
+            Action::AvoidTarget(target) => self.signal(Signal::Refusing(target)),
             Action::MarkBusy(target) => {
-                if self.loads.mark_busy(self.clock.now(), target) {
-                    self.send_to_control_plane(ToControlPlane::TargetBusy(target));
+                if self.router.mark_busy(self.io.now(), target) {
+                    self.io.send_to_control_plane(ToControlPlane::TargetBusy(target));
                 }
             }
-            Action::RequestStarted => self.count_request_start(self.connection_role(conn)),
-            Action::RequestEnded(outcome, sample) => self.count_request_end(&outcome, sample),
+            Action::RequestStarted => {
+                self.reporter.count_request_start(self.io.now(), self.conns.role(conn));
+            }
+            Action::RequestEnded(outcome, sample) => {
+                self.reporter.count_request_end(
+                    &mut self.io,
+                    self.router.peers(),
+                    &outcome,
+                    sample,
+                );
+            }
             Action::RelayedCallEnded { is_complete, stalls } => {
-                self.counters.count_relayed_end(is_complete, stalls);
+                self.reporter.count(Count::RelayedCallEnded { is_complete, stalls });
             }
             Action::AdminRequest(request) => self.start_admin_request((conn, None), *request),
             Action::SyncRequest(bytes) => {
-                self.send_to_control_plane(ToControlPlane::SyncRequest {
-                    worker: self.id,
+                self.io.send_to_control_plane(ToControlPlane::SyncRequest {
+                    worker: self.io.id,
                     conn,
                     bytes,
                 });
@@ -54,85 +74,111 @@ impl Worker {
             Action::RemoveUpstream(endpoint, reason) => {
                 self.remove_upstream(conn, endpoint, reason);
             }
-            Action::AgentRestricted(restrictions) => self.report_restrictions(conn, restrictions),
+            Action::AgentRestricted(restrictions) => {
+                let target = self.io.tunnel(conn);
+                self.io
+                    .send_to_control_plane(ToControlPlane::AgentRestricted(target, restrictions));
+            }
             Action::AgentStateChanged(endpoint, state) => {
-                let target = Target::Tunnel { worker: self.id, conn };
-                self.send_to_control_plane(ToControlPlane::AgentState { endpoint, target, state });
+                let target = self.io.tunnel(conn);
+                self.io.send_to_control_plane(ToControlPlane::AgentState {
+                    endpoint,
+                    target,
+                    state,
+                });
             }
             Action::AgentDistanceChanged(endpoint, distance) => {
-                let target = Target::Tunnel { worker: self.id, conn };
+                let target = self.io.tunnel(conn);
                 let message = ToControlPlane::AgentDistance { endpoint, target, distance };
-                self.send_to_control_plane(message);
+                self.io.send_to_control_plane(message);
             }
-            Action::ReportHistory(report) => self.report_to_history(conn, *report),
+            Action::ReportHistory(report) => {
+                let holder_of = |token: &_| self.authorizer.cached_principal(Port::Upstream, token);
+                self.reporter.report_to_history(&mut self.io, conn, *report, holder_of);
+            }
             Action::AgentReturned(key) => {
-                self.send_to_control_plane(ToControlPlane::AgentReturned(key));
+                self.io.send_to_control_plane(ToControlPlane::AgentReturned(key));
             }
             Action::TunnelUnresponsive => {
-                self.send_to_control_plane(ToControlPlane::SuspectTunnel(Target::Tunnel {
-                    worker: self.id,
-                    conn,
-                }));
+                let target = self.io.tunnel(conn);
+                self.io.send_to_control_plane(ToControlPlane::SuspectTunnel(target));
             }
             Action::TunnelResponsive => {
-                let target = Target::Tunnel { worker: self.id, conn };
-                self.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
+                let target = self.io.tunnel(conn);
+                self.io.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
             }
             Action::TunnelSilence { endpoint, is_silent } => {
-                let target = Target::Tunnel { worker: self.id, conn };
+                let target = self.io.tunnel(conn);
                 let message = ToControlPlane::TunnelSilence { endpoint, target, is_silent };
-                self.send_to_control_plane(message);
+                self.io.send_to_control_plane(message);
             }
             Action::TunnelRetired => self.retire_tunnel(conn),
             Action::LinkUp(instance) => self.on_link_up(instance),
             Action::LinkSilenceChanged(instance) => self.on_link_silence_changed(instance),
-            Action::LinkDraining(instance) => self.links.mark_draining(instance),
+            Action::LinkDraining(instance) => self.signal(Signal::Draining(instance)),
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
-            Action::LogMalformed(event) => self.log_malformed(*event),
-            Action::Report(event) => self.events.push(*event),
+            Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
+            Action::Report(event) => self.io.events.push(*event),
             Action::Log(log_event) => self.log(*log_event),
-            Action::SendFin => self.actions.push_back(host::Action::Finish(conn)),
+            Action::SendFin => self.io.actions.push_back(host::Action::Finish(conn)),
             Action::Closed => self.remove_connection(conn),
         }
     }
 
     /// Starts a check for a connection, and delivers the decision if it is already known.
     fn start_check(&mut self, conn: ConnId, check: Check) {
-        let is_routed =
-            |id: &_| !self.routes.upstreams(&RouteKey::http(Clone::clone(id))).is_empty();
+        let is_routed = |id: &EndpointId| self.router.is_online(&RouteKey::http(id.clone()));
         match check {
-            Check::RateLimit(serial, address) => self.rate_limit_address(conn, serial, address),
+            Check::RateLimit(serial, address) => {
+                self.check_rates(RateCheck::for_address(&self.io, conn, serial, address));
+            }
             Check::EndpointOnline(serial, endpoint) => {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
                 self.deliver_reply((conn, Some(serial)), local_response::plain_text(status, ""));
             }
             Check::TunnelQuota(key, claims, plain_name_user) => {
-                self.claim_tunnel_quota(conn, key, claims, plain_name_user);
+                if let Some(entry) = self.conns.get_mut(conn) {
+                    entry.quota_state = QuotaState::Counted;
+                    self.limiter.reserve_quota(
+                        &mut self.io,
+                        conn,
+                        claims,
+                        Some(key),
+                        plain_name_user,
+                    );
+                }
             }
             Check::Token(port, token, owner) => {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.
-                let owner = owner.filter(|it| !matches!(it, Owner::Endpoint(id) if !is_routed(id)));
-                let share = VerificationShare::new(port, owner, &self.snapshot.registry);
-                self.with_authorizer(|it, cx| {
-                    it.verify_token(cx, conn, (port, token), Some(share));
+                let owner =
+                    owner.filter(|owner| !matches!(owner, Owner::Endpoint(id) if !is_routed(id)));
+                let share = VerificationShare::new(port, owner, &self.io.snapshot.registry);
+                self.with_authorizer(|authorizer, cx| {
+                    authorizer.verify_token(cx, conn, (port, token), Some(share));
                 });
             }
             Check::RunApiRequest(serial, request) => {
                 self.start_admin_request((conn, Some(serial)), *request);
             }
             Check::RenderPage(serial, page) => {
-                self.deliver_reply((conn, Some(serial)), self.renderer.render_page(page));
+                self.deliver_reply((conn, Some(serial)), self.io.config.renderer.render_page(page));
             }
             Check::Session(serial, presented) => {
-                self.with_authorizer(|it, cx| it.check_session(cx, (conn, serial), &presented));
+                self.with_authorizer(|authorizer, cx| {
+                    authorizer.check_session(cx, (conn, serial), &presented);
+                });
             }
             Check::Login(serial, step) => {
-                self.with_authorizer(|it, cx| it.perform_login_step(cx, (conn, serial), *step));
+                self.with_authorizer(|authorizer, cx| {
+                    authorizer.perform_login_step(cx, (conn, serial), *step);
+                });
             }
             Check::Password(serial, check) => {
-                self.with_authorizer(|it, cx| it.check_password(cx, (conn, serial), check));
+                self.with_authorizer(|authorizer, cx| {
+                    authorizer.check_password(cx, (conn, serial), check);
+                });
             }
         }
     }
@@ -152,15 +198,15 @@ impl Worker {
             }
             ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
             ToWorker::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
-            ToWorker::Routes(routes) => self.routes = routes,
+            ToWorker::Routes(routes) => self.router.set_routes(routes),
             ToWorker::OfferShortcut { tunnel, entry_node, should_open } => {
                 self.offer_shortcut(tunnel, entry_node, should_open);
             }
             ToWorker::ReportAccess(conn, report) => {
-                self.with_agent(conn, |agent, _| agent.send_access_report(&report));
+                self.conns.with_agent(&self.io, conn, |agent, _| agent.send_access_report(&report));
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
-            ToWorker::NodeDistances(distances) => self.links.distances = distances,
+            ToWorker::NodeDistances(distances) => self.router.set_node_distances(distances),
             ToWorker::SyncResponse { to, bytes } => {
                 self.reply(to, local_response::ok(b"application/octet-stream", &bytes));
             }
@@ -168,67 +214,218 @@ impl Worker {
             ToWorker::Query(query, request) => self.answer_query(query, &request),
             ToWorker::Ready(ready) => self.set_ready(ready),
             ToWorker::SuspectTunnel(target) => self.suspect_tunnel(target),
-            ToWorker::ProbeTunnel(conn) => self.with_agent(conn, AgentConnection::probe_urgently),
-            ToWorker::ClearSuspicion(target) => self.loads.trust(target),
-            ToWorker::TargetBusy(target) => _ = self.loads.mark_busy(self.clock.now(), target),
+            ToWorker::ProbeTunnel(conn) => {
+                self.conns.with_agent(&self.io, conn, AgentConnection::probe_urgently);
+            }
+            ToWorker::ClearSuspicion(target) => self.signal(Signal::Trusted(target)),
+            ToWorker::TargetBusy(target) => _ = self.router.mark_busy(self.io.now(), target),
             ToWorker::ShedAgents(count) => self.shed_agents(count),
             ToWorker::DeferMoves => self.defer_moves(),
             ToWorker::AskAllToMove => self.ask_all_to_move(),
             ToWorker::AskToMove(conn) => self.ask_to_move(conn),
             ToWorker::Overloaded(since) => self.shed_clients(since),
             ToWorker::MoveAgents(since) => self.move_agents(since),
-            ToWorker::AwaitAgents(waits) => self.set_awaiting_agents(waits),
-            ToWorker::Drain => self.start_drain_delay(),
-            ToWorker::DrainSingle => self.start_single_drain(),
+            ToWorker::AwaitAgents(waits) => {
+                self.lifecycle.set_awaiting_agents(self.io.now(), waits);
+            }
+            ToWorker::Drain => self.advance_lifecycle(Lifecycle::start_drain_delay),
+            ToWorker::DrainSingle => self.advance_lifecycle(Lifecycle::start_single_drain),
             ToWorker::ReportActivity => self.report_activity(),
-            ToWorker::ClosePorts => self.close_single_ports(),
-            ToWorker::CloseAll => self.close_all(),
-            ToWorker::Stop => self.start_final_shutdown(),
-            ToWorker::RetryRouting(sought) => self.retry_routing(sought),
+            ToWorker::ClosePorts => self.advance_lifecycle(Lifecycle::close_single_ports),
+            ToWorker::CloseAll => self.advance_lifecycle(Lifecycle::close_all),
+            ToWorker::Stop => self.advance_lifecycle(Lifecycle::leave),
+            ToWorker::RetryRouting(pending) => self.retry_routing(pending),
             ToWorker::LinkLost(instance) => self.avoid_node(instance),
             ToWorker::CertificateExpiry(port, at) => {
-                self.counters.ports.for_port(port).certificate_ends = at;
+                self.reporter.count(Count::CertificateExpiry(port, at));
             }
-            ToWorker::UnusableFiles(count) => self.counters.unusable_files = count,
-            ToWorker::Verified { port, token, result: found } => {
-                if port == Port::Upstream {
-                    self.refusal_history.on_verified(&token);
-                }
-                self.with_authorizer(|it, cx| it.on_verified(cx, &(port, token), found));
-            }
+            ToWorker::UnusableFiles(count) => self.reporter.count(Count::UnusableFiles(count)),
+            ToWorker::Verified { port, token, result } => self.on_verified(port, token, result),
             ToWorker::TokenExpiredOrRevoked(token, cause, grant) => {
-                self.refusal_history.set_explanation(token, cause, grant);
+                self.reporter.explain_token(token, cause, grant);
             }
-            ToWorker::HandshakeFailed(failure) => self.report_handshake_failure(&failure),
+            ToWorker::HandshakeFailed(failure) => {
+                self.reporter.report_handshake_failure(&mut self.io, &failure);
+            }
             ToWorker::VerifyAgain => self.with_authorizer(Authorizer::reverify_all_tokens),
             ToWorker::SurveyCredentials => self.with_authorizer(Authorizer::survey_credentials),
             ToWorker::Disconnect(endpoint) => {
-                self.disconnect_if(|agent| agent.is_registered_for(&endpoint));
+                self.conns.disconnect_agents(&self.io, |agent| agent.is_registered_for(&endpoint));
             }
             ToWorker::Revoked(revocation) => {
-                self.with_authorizer(|it, cx| it.enforce(cx, &revocation));
+                self.with_authorizer(|authorizer, cx| authorizer.enforce(cx, &revocation));
             }
             ToWorker::UpdateRevocations(update) => {
-                self.with_authorizer(|it, cx| it.update_revocations(cx, &update));
+                self.with_authorizer(|authorizer, cx| authorizer.update_revocations(cx, &update));
             }
             ToWorker::PasswordChecked(result) => {
-                self.with_authorizer(|it, cx| it.on_password_checked(cx, result));
+                self.with_authorizer(|authorizer, cx| authorizer.on_password_checked(cx, result));
             }
             ToWorker::CodeRedeemed(id, result) => {
-                self.with_authorizer(|it, cx| it.on_code_redeemed(cx, id, *result));
+                self.with_authorizer(|authorizer, cx| authorizer.on_code_redeemed(cx, id, *result));
             }
-            ToWorker::Snapshot(snapshot) => {
-                self.report_traffic_on_tenant_deletion(&snapshot.registry);
-                self.forget_limits_of_deleted_tenants(&snapshot.registry);
-                self.apply_snapshot(snapshot);
-            }
+            ToWorker::Snapshot(snapshot) => self.apply_snapshot(snapshot),
             ToWorker::PortChanged(change, result) => {
-                self.public_ports.on_result(self.clock.now(), &change, result.err());
+                self.public_ports.on_result(self.io.now(), &change, result.err());
                 self.report_ports();
             }
-            ToWorker::Quota(decision) => self.handle_quota_decision(decision),
+            ToWorker::Quota(QuotaDecision::Reservation(conn, result)) => {
+                self.handle_reservation(conn, result);
+            }
+            ToWorker::Quota(QuotaDecision::RatesExceeded(rates)) => {
+                self.limiter.on_rates_exceeded(self.io.now(), &rates);
+            }
             ToWorker::RateReceipts(receipts) => self.handle_rate_receipts(&receipts),
-            ToWorker::Bandwidth(report) => self.shaper.on_report(self.clock.now(), &report),
+            ToWorker::Bandwidth(usage) => self.limiter.on_bandwidth_used(self.io.now(), &usage),
         }
+    }
+
+    /// Performs the actions for metrics and logs that a dropped connection has left.
+    pub(super) fn report_last_action(&mut self, role: Role, action: Action) {
+        match action {
+            Action::RequestStarted => self.reporter.count_request_start(self.io.now(), Some(role)),
+            Action::RequestEnded(outcome, sample) => {
+                self.reporter.count_request_end(
+                    &mut self.io,
+                    self.router.peers(),
+                    &outcome,
+                    sample,
+                );
+            }
+            Action::RelayedCallEnded { is_complete, stalls } => {
+                self.reporter.count(Count::RelayedCallEnded { is_complete, stalls });
+            }
+            Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
+            Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
+            Action::Report(event) => self.io.events.push(*event),
+            Action::Log(last_event) => self.log(*last_event),
+            // Ignore the remaining actions. In particular, the callees of the aborted calls
+            // need no reset, because their connections are closing too.
+            Action::RouteCall(..)
+            | Action::Check(_)
+            | Action::LogLogin(_)
+            | Action::ToCallee(..)
+            | Action::ToCaller(..)
+            | Action::DetachBody(..)
+            | Action::ReleaseTarget(..)
+            | Action::BeginSession(..)
+            | Action::AvoidTarget(_)
+            | Action::MarkBusy(_)
+            | Action::AdminRequest(_)
+            | Action::SyncRequest(_)
+            | Action::RegisterAgent(_)
+            | Action::ConnectTcp(_)
+            | Action::Shortcut(_)
+            | Action::AddUpstream(..)
+            | Action::RemoveUpstream(..)
+            | Action::AgentStateChanged(..)
+            | Action::AgentDistanceChanged(..)
+            | Action::AgentRestricted(_)
+            | Action::ReportHistory(_)
+            | Action::AgentReturned(_)
+            | Action::TunnelUnresponsive
+            | Action::TunnelResponsive
+            | Action::TunnelSilence { .. }
+            | Action::TunnelRetired
+            | Action::LinkSilenceChanged(_)
+            | Action::LinkUp(_)
+            | Action::LinkDraining(_)
+            | Action::LinkDown(..)
+            | Action::SendFin
+            | Action::Closed => {}
+        }
+    }
+
+    pub(super) fn perform_steps(&mut self, steps: Vec<Step>) {
+        for step in steps {
+            self.perform_step(step);
+        }
+    }
+
+    /// Performs a step of the shutdown.
+    pub(super) fn perform_step(&mut self, step: Step) {
+        match step {
+            Step::ReportDraining => {
+                self.io.send_to_control_plane(ToControlPlane::Draining(self.router.calls()));
+            }
+            Step::CloseListeners(ports) => {
+                self.public_ports.stop();
+                self.report_ports();
+                let redirect = self.io.config.https_port.map(|_| Port::Redirect);
+                let ports = ports.iter().copied().chain(redirect);
+                self.io.actions.extend(ports.map(host::Action::Unlisten));
+            }
+            Step::CloseGossipListener => {
+                self.io.actions.push_back(host::Action::Unlisten(Port::Gossip));
+            }
+            Step::Notify(step) => {
+                self.conns.for_each(&self.io, |entry, now| self.lifecycle.notify(entry, now, step));
+            }
+            Step::ReportIdle => {
+                self.io.send_to_control_plane(ToControlPlane::WorkerIdle(self.io.id));
+            }
+            Step::ReportTraffic => {
+                if self.io.has_tenants() {
+                    // A call that has just ended is counted only when its connection is polled.
+                    self.serve_clients();
+                    self.reporter.report_traffic(&mut self.io, &mut self.conns);
+                }
+            }
+            Step::ReportInterrupted => {
+                // This node relays spliced tunnels without parsing them, so it cannot count their
+                // calls. Assume one for each, because an idle one would already have been closed.
+                let splices = self.conns.select(|entry| entry.connection().role() == Role::Splice);
+                let calls = self.router.calls() + to_u64(splices.len());
+                self.io.send_to_control_plane(ToControlPlane::Closed(calls));
+            }
+            Step::DropTunnels => {
+                self.drop_connections(|role| !matches!(role, Role::Peer | Role::PeerQuery));
+            }
+            Step::DropAll => self.drop_connections(|_| true),
+            Step::Done => self.io.actions.push_back(host::Action::Done),
+        }
+    }
+
+    /// Applies a transition of the lifecycle, and performs its steps.
+    fn advance_lifecycle(&mut self, transition: fn(&mut Lifecycle, Instant) -> Vec<Step>) {
+        let steps = transition(&mut self.lifecycle, self.io.now());
+        self.perform_steps(steps);
+    }
+
+    /// Reports what keeps the ports of a draining single server open.
+    fn report_activity(&mut self) {
+        let now = self.io.now();
+        let survey = Survey::new(now, &mut self.conns, !self.unsent_bodies.is_empty());
+        let activity = self.lifecycle.activity(now, &survey);
+        self.io.send_to_control_plane(ToControlPlane::Activity(activity));
+    }
+
+    fn drop_connections(&mut self, is_match: impl Fn(Role) -> bool) {
+        for conn in self.conns.select(|entry| is_match(entry.connection().role())) {
+            self.remove_connection(conn);
+        }
+    }
+
+    fn on_verified(
+        &mut self,
+        port: Port,
+        token: Token,
+        result: Result<Arc<Principal>, TokenError>,
+    ) {
+        if port == Port::Upstream {
+            self.reporter.on_token_verified(&token);
+        }
+        self.with_authorizer(|authorizer, cx| authorizer.on_verified(cx, &(port, token), result));
+    }
+
+    /// Counts the data in a stream event that another worker has sent.
+    fn count_forwarded_data(&mut self, event: &StreamEvent) {
+        if let StreamEvent::Data { bytes, .. } = event {
+            self.limiter.on_received(self.io.now(), bytes.len());
+        }
+    }
+
+    fn signal(&mut self, signal: Signal) {
+        self.router.on_signal(self.io.now(), signal);
     }
 }

@@ -154,3 +154,50 @@ fn endpoint(port: Option<&OpenPort>, protocol: Protocol) -> Option<EndpointId> {
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const OUT_OF_RANGE_MESSAGE: &str = "the node's proxy.ports does not include the number";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::model::config::PortRange;
+    use crate::node::worker::test_kit::{ADDRESS, at, config};
+
+    /// Returns a worker's ports after registry 1 has added a port, and that registry.
+    fn with_new_port() -> (PublicPorts, Registry) {
+        let mut config = config();
+        config.public_ports = Some(PortRange { ip: Some(ADDRESS.ip()), numbers: [2000].into() });
+        let mut ports = PublicPorts::new(WorkerId(0), Arc::new(config));
+        let port = OpenPort {
+            number: 2000,
+            endpoint: "db".parse().unwrap(),
+            protocols: vec![Protocol::Tcp],
+            plain_name_user: None,
+        };
+        let mut registry = Registry::default();
+        registry.ports.set(&key(2000), Some(port));
+        ports.update(&Registry::default(), &registry);
+        ports.acknowledge(1);
+        (ports, registry)
+    }
+
+    #[test]
+    fn registry_is_acknowledged_once_its_port_is_open() {
+        let (mut ports, _) = with_new_port();
+        let change = ports.poll_change().unwrap();
+        assert!(ports.poll_report().is_none());
+        ports.on_result(at(0), &change, None);
+        assert!(matches!(
+            ports.poll_report(),
+            Some(ToControlPlane::Enforced(_, EnforcedVersion::Objects(1)))
+        ));
+    }
+
+    #[test]
+    fn port_in_use_is_reported_and_retried() {
+        let (mut ports, registry) = with_new_port();
+        let change = ports.poll_change().unwrap();
+        ports.on_result(at(0), &change, Some("in use".into()));
+        assert!(matches!(ports.poll_report(), Some(ToControlPlane::PortFailures(..))));
+        ports.tick(ports.deadline().unwrap(), &registry);
+        assert_eq!(ports.poll_change().map(|retry| retry.address), Some(change.address));
+    }
+}

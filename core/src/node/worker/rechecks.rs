@@ -4,11 +4,10 @@
 //! other requests. An index by endpoint would shorten the pass, but every request would pay for it.
 
 use super::connections::{Connections, Kind};
+use super::io::Io;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::unix_time::UnixTime;
-use crate::node::model::snapshot::Snapshot;
 
 /// The progress of a worker in checking its clients against the latest snapshot.
 #[derive(Default, Debug)]
@@ -31,13 +30,9 @@ impl Rechecks {
 
     /// Checks the next connections, unless the pause after a batch still lasts. Returns the serial
     /// number of a registry once all calls comply with it.
-    pub(super) fn run_batch(
-        &mut self,
-        now: Instant,
-        unix_time: Option<UnixTime>,
-        snapshot: &Arc<Snapshot>,
-        conns: &mut Connections,
-    ) -> Option<u64> {
+    pub(super) fn run_batch(&mut self, io: &Io, conns: &mut Connections) -> Option<u64> {
+        let now = io.now();
+        let snapshot = &io.snapshot;
         if self.next_batch.is_some_and(|due| now < due) {
             return None;
         }
@@ -53,7 +48,7 @@ impl Rechecks {
             && let Some(conn) = self.remaining.pop()
         {
             let Some(entry) = conns.get_mut(conn) else { continue };
-            let connection = entry.refreshed_connection(now, unix_time, snapshot);
+            let connection = entry.refreshed_connection(io);
             cost += connection.calls_in_flight().max(1);
             let ended = connection.recheck_access(now);
             if ended > 0 {
@@ -80,3 +75,21 @@ const BATCH_COST_MAX: usize = 1_024;
 const ENDED_CALL_COST: usize = 32;
 /// The time between the starts of two batches, which is the resolution of the runtimes' timers.
 const BATCH_INTERVAL: Duration = Duration::from_millis(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::worker::test_kit::{config, io};
+
+    #[test]
+    fn change_without_clients_is_confirmed_at_once() {
+        let io = io(&config());
+        let mut rechecks = Rechecks::default();
+        rechecks.request_pass();
+        assert_eq!(
+            rechecks.run_batch(&io, &mut Connections::new()),
+            Some(io.snapshot.registry.serial)
+        );
+        assert_eq!(rechecks.deadline(), None);
+    }
+}

@@ -7,10 +7,10 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::MissingReason;
 use crate::node::api::admin::Operation;
+use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::status_query::StatusQuery;
 use crate::node::control_plane::ControlPlane;
 use crate::node::model::status::{self, PREFIX};
-use crate::node::worker::Worker;
 use core::any::Any;
 use core::fmt::Debug;
 
@@ -84,7 +84,7 @@ impl Job {
         name.map(|name| format!("{PREFIX}{PART_PREFIX}{name}"))
     }
 
-    pub(in crate::node) fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
+    pub(in crate::node) fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>) {
         match self {
             Self::Status(status) => {
                 status.gather_worker(worker, cx.registry);
@@ -155,7 +155,7 @@ pub(in crate::node) trait AnyQuery: Any + Debug + Send + Sync {
     fn clone_box(&self) -> Box<dyn AnyQuery>;
     fn queries_workers(&self) -> bool;
     fn fallback(&self, index: usize) -> Option<&'static str>;
-    fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
+    fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>);
     fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
@@ -187,7 +187,7 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         Q::FALLBACKS.get(index).copied()
     }
 
-    fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
+    fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>) {
         self.1 = self.0.gather_worker(worker, cx);
     }
 

@@ -12,11 +12,13 @@ mod job;
 pub(in crate::node) mod overview;
 mod parameters;
 pub(in crate::node) mod response;
+mod worker_view;
 
 pub use job::{ClusterJob, Job};
 pub use parameters::Parameters;
 pub(in crate::node) use parameters::percent_decoded;
 pub(in crate::node) use response::QueryError;
+pub(crate) use worker_view::WorkerView;
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -24,7 +26,6 @@ use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::node::api::admin::Request;
 use crate::node::control_plane::ControlPlane;
-use crate::node::worker::Worker;
 use crate::routing::{RouteKey, TenantFilter};
 use core::fmt::Debug;
 use serde::Serialize;
@@ -49,7 +50,7 @@ pub(in crate::node) trait ClusterQuery:
     fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError>;
 
     /// Returns one worker's part.
-    fn gather_worker(&self, _worker: &Worker, _cx: &Context<'_>) -> Self::Part {
+    fn gather_worker(&self, _worker: &dyn WorkerView, _cx: &Context<'_>) -> Self::Part {
         Self::Part::default()
     }
 

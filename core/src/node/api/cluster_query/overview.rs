@@ -3,10 +3,10 @@
 use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
+use crate::node::api::cluster_query::WorkerView;
 use crate::node::control_plane::ControlPlane;
 use crate::node::model::status::Paging;
 use crate::node::model::status::entries::NodeEntry;
-use crate::node::worker::Worker;
 use serde::{Deserialize, Serialize};
 
 /// The query for the health of all nodes.
@@ -73,7 +73,7 @@ impl ClusterQuery for Overview {
         Ok(Self { limit: parameters.take_limit()? })
     }
 
-    fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Self::Part {
+    fn gather_worker(&self, worker: &dyn WorkerView, cx: &Context<'_>) -> Self::Part {
         let counters = worker.counters();
         let ports = counters.ports.each().into_iter().filter(|(_, port)| port.certificate_ends > 0);
         let certificates = ports.map(|(name, port)| Certificate {

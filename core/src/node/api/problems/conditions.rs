@@ -6,10 +6,10 @@ use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::cluster_query::Context;
+use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::management::summarize;
 use crate::node::control_plane::ControlPlane;
 use crate::node::model::roster::{Absence, Takeover};
-use crate::node::worker::Worker;
 use serde::{Deserialize, Serialize};
 
 /// The conditions of one or more nodes, by name.
@@ -36,11 +36,11 @@ struct NodeConditions {
 }
 
 impl Conditions {
-    pub(super) fn gather_worker(worker: &Worker, cx: &Context<'_>) -> Self {
+    pub(super) fn gather_worker(worker: &dyn WorkerView, cx: &Context<'_>) -> Self {
         let conditions = NodeConditions {
             responding_workers: 1,
             tunnels: worker.serving_tunnel_count(),
-            lost_tunnels: worker.tunnel_losses.ongoing(cx.now),
+            lost_tunnels: worker.lost_tunnel_count(),
             ..NodeConditions::default()
         };
         Self(BTreeMap::from([(cx.node_name.into(), conditions)]))

@@ -21,13 +21,13 @@ pub use files::FileStatus;
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::problems as api;
+use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::cluster_query::overview::{Health, Overview};
 use crate::node::api::cluster_query::response::NodePart;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::node::api::traffic;
 use crate::node::control_plane::ControlPlane;
 use crate::node::model::status::Paging;
-use crate::node::worker::Worker;
 use list::List;
 use nodes::FailedRenewal;
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ impl ClusterQuery for Problems {
         Ok(Self { limit: limit.map_or(NAMES_DEFAULT, to_usize) })
     }
 
-    fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Part {
+    fn gather_worker(&self, worker: &dyn WorkerView, cx: &Context<'_>) -> Part {
         let limits = limits::RecentHits::gather(worker.limit_hits(), cx);
         if !cx.tenant_filter().is_all() {
             return Part { limits, ..Part::default() };

@@ -3,7 +3,7 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
-use crate::node::worker::Worker;
+use crate::node::api::cluster_query::WorkerView;
 use serde::{Deserialize, Serialize};
 
 /// The endpoints that have a tunnel whose token has an old key.
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct OldKeys(BTreeSet<String>);
 
 impl OldKeys {
-    pub(super) fn gather(worker: &Worker) -> Self {
-        let endpoints = worker.endpoints_with_old_key().take(ENDPOINTS_MAX);
+    pub(super) fn gather(worker: &dyn WorkerView) -> Self {
+        let endpoints = worker.endpoints_with_old_key(ENDPOINTS_MAX).into_iter();
         Self(endpoints.map(|endpoint| endpoint.as_str().into()).collect())
     }
 

@@ -59,7 +59,7 @@ impl Authorizer {
         (site, session): &(Site, Arc<Session>),
     ) {
         let remaining =
-            cx.snapshot.login.as_ref().zip(cx.unix_time).and_then(|(login, unix_time)| {
+            cx.io.snapshot.login.as_ref().zip(cx.io.unix_time).and_then(|(login, unix_time)| {
                 let now = unix_time.as_unix();
                 let is_revoked = session.is_revoked(&self.revocations, site, &login.issuer, now);
                 session.remaining_lifetime(now, login.lifetime).filter(|_| !is_revoked)
@@ -67,7 +67,7 @@ impl Authorizer {
         if remaining.is_some() {
             self.token_holders.add_session(conn, &site.endpoint, session.subject_names());
         }
-        let expires = remaining.map(|remaining| cx.now + remaining);
+        let expires = remaining.map(|remaining| cx.io.now() + remaining);
         cx.deliver_decision(conn, &Decision::Session(serial, expires));
     }
 
@@ -102,7 +102,7 @@ impl Authorizer {
         address: Option<IpAddr>,
     ) -> Option<Outcome> {
         self.logins.last_id += 1;
-        let id = (cx.worker, self.logins.last_id);
+        let id = (cx.io.id, self.logins.last_id);
         let (attempt, redemption) =
             match self.with_flow(cx, |flow, _| flow.handle_callback(query, id)) {
                 Some(Ok(accepted)) => accepted,
@@ -114,11 +114,11 @@ impl Authorizer {
             cx.report_limit(ResourceLimit::LoginQueue);
             return Some(attempt.fail(Error::ProviderUnavailable));
         }
-        let deadline = cx.now + REDEEM_TIMEOUT;
+        let deadline = cx.io.now() + REDEEM_TIMEOUT;
         self.logins
             .pending
             .insert(redemption.id, PendingCallback { request, attempt, share, deadline });
-        cx.actions.push_back(DriverRequest::RedeemCode(Box::new(redemption)).send());
+        cx.io.actions.push_back(DriverRequest::RedeemCode(Box::new(redemption)).send());
         None
     }
 
@@ -134,7 +134,7 @@ impl Authorizer {
             return;
         };
         self.logins.shares.release(&share);
-        let rules = Arc::clone(&cx.snapshot.rules);
+        let rules = Arc::clone(&cx.io.snapshot.rules);
         let list = rules.allow_list(&attempt.site.endpoint);
         let outcome = match result {
             Ok(user) => self.with_flow(cx, |flow, _| flow.issue_ticket(attempt, user, list)),
@@ -146,7 +146,7 @@ impl Authorizer {
     /// Fails the callbacks for which the provider has taken too long.
     pub(super) fn expire_logins(&mut self, cx: &mut Context<'_>) {
         while let Some((id, first)) = self.logins.pending.first_key_value()
-            && first.deadline <= cx.now
+            && first.deadline <= cx.io.now()
         {
             self.on_code_redeemed(cx, *id, Err(Failure::Unavailable));
         }
@@ -159,15 +159,15 @@ impl Authorizer {
         step: impl FnOnce(&mut Flow<'_>, &Index) -> T,
     ) -> Option<T> {
         let mut flow = Flow {
-            settings: cx.snapshot.login.as_ref()?,
-            public_url: cx.config.public_url.as_ref()?,
-            now: cx.unix_time?.as_unix(),
+            settings: cx.io.snapshot.login.as_ref()?,
+            public_url: cx.io.config.public_url.as_ref()?,
+            now: cx.io.unix_time?.as_unix(),
             rng: &mut self.logins.rng,
             log_event: None,
         };
         let result = step(&mut flow, &self.revocations);
         if let Some(notice) = flow.log_event {
-            cx.actions.push_back(DriverRequest::LogLogin(Box::new(notice)).send());
+            cx.io.actions.push_back(DriverRequest::LogLogin(Box::new(notice)).send());
         }
         Some(result)
     }

@@ -9,30 +9,26 @@ mod tenants;
 mod tokens;
 
 use super::connections::{Connections, Kind};
+use super::io::Io;
+use super::reporter::Reporter;
 use crate::access::auth::index::Index;
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Token, TokenName};
 use crate::access::endpoints::passwords::{
     CheckStatus, PasswordCheck, PasswordChecker, PasswordResult,
 };
-use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::grants;
-use crate::interface::event::Events;
-use crate::interface::host::{Action, Port};
-use crate::interface::limit_hits::LimitHits;
+use crate::interface::host::Port;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::check::Decision;
-use crate::node::connections::connection::Connection;
-use crate::node::connections::tunnel::agent::AgentConnection;
-use crate::node::message::{DriverRequest, Message, ToControlPlane, ToVerifier};
+use crate::node::message::{DriverRequest, ToVerifier};
 use crate::node::model::access::Access;
-use crate::node::model::config::NodeConfig;
-use crate::node::model::snapshot::Snapshot;
 use future_dated::FutureDatedTokens;
 use holders::TokenHolders;
 use logins::Logins;
@@ -60,44 +56,23 @@ type Request = (ConnId, u64);
 
 /// The parts of the worker that the [`Authorizer`] reads, or through which it acts.
 pub(super) struct Context<'a> {
-    pub(super) worker: WorkerId,
-    pub(super) now: Instant,
-    pub(super) unix_time: Option<UnixTime>,
-    pub(super) is_ready: bool,
-    pub(super) snapshot: &'a Arc<Snapshot>,
-    pub(super) config: &'a NodeConfig,
+    pub(super) io: &'a mut Io,
     pub(super) conns: &'a mut Connections,
-    pub(super) actions: &'a mut VecDeque<Action<Message>>,
-    pub(super) limit_hits: &'a mut LimitHits,
-    pub(super) events: &'a mut Events,
+    pub(super) reporter: &'a mut Reporter,
+    pub(super) is_ready: bool,
 }
 
 impl Context<'_> {
     fn unix_time(&self) -> u64 {
-        self.unix_time.map_or(0, UnixTime::as_unix)
-    }
-
-    fn send_to_control_plane(&mut self, message: ToControlPlane) {
-        self.actions.push_back(message.send());
+        self.io.unix_time.map_or(0, UnixTime::as_unix)
     }
 
     fn report_limit(&mut self, limit: ResourceLimit) {
-        self.limit_hits.report(self.now, limit, None, self.events);
-    }
-
-    fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
-        if let Some(entry) = self.conns.get_mut(conn) {
-            act(entry.refreshed_connection(self.now, self.unix_time, self.snapshot), self.now);
-            self.conns.mark_dirty(conn);
-        }
-    }
-
-    fn with_agent(&mut self, conn: ConnId, act: impl FnOnce(&mut AgentConnection, Instant)) {
-        self.conns.with_agent(conn, self.snapshot, |agent| act(agent, self.now));
+        self.reporter.report_limit(self.io.now(), limit, None, &mut self.io.events);
     }
 
     fn deliver_decision(&mut self, conn: ConnId, decision: &Decision) {
-        self.with_connection(conn, |connection, now| connection.on_decision(now, decision));
+        self.conns.deliver_decision(self.io, conn, decision);
     }
 }
 
@@ -127,11 +102,11 @@ impl Authorizer {
 
     /// Refuses the requests whose token check, password check or login has timed out.
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
-        for (conn, serial) in self.passwords.expire(cx.now) {
+        for (conn, serial) in self.passwords.expire(cx.io.now()) {
             cx.report_limit(ResourceLimit::PasswordQueue);
             cx.deliver_decision(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
         }
-        for (conn, presented) in self.tokens.expire(cx.now) {
+        for (conn, presented) in self.tokens.expire(cx.io.now()) {
             cx.report_limit(ResourceLimit::TokenQueue);
             self.deliver_access(cx, conn, presented, Err(Reason::Overloaded.into()));
         }
@@ -145,8 +120,8 @@ impl Authorizer {
         request: Request,
         mut check: Box<PasswordCheck>,
     ) {
-        check.tenant = cx.snapshot.registry.tenant_of(&check.rule);
-        match self.passwords.check(cx.now, check, request) {
+        check.tenant = cx.io.snapshot.registry.tenant_of(&check.rule);
+        match self.passwords.check(cx.io.now(), check, request) {
             CheckStatus::Decided(result) => {
                 if result == Err(Reason::Overloaded) {
                     cx.report_limit(ResourceLimit::PasswordQueue);
@@ -154,7 +129,7 @@ impl Authorizer {
                 cx.deliver_decision(request.0, &Decision::Password(request.1, result));
             }
             CheckStatus::Waiting(check) => {
-                cx.actions.extend(check.map(|it| DriverRequest::CheckPassword(it).send()));
+                cx.io.actions.extend(check.map(|it| DriverRequest::CheckPassword(it).send()));
             }
         }
     }
@@ -176,7 +151,7 @@ impl Authorizer {
         share: Option<VerificationShare>,
     ) {
         let is_recheck = share.is_none();
-        match self.tokens.look_up(cx.now, conn, &presented, share) {
+        match self.tokens.look_up(cx.io.now(), conn, &presented, share) {
             Lookup::Valid(access) => self.deliver_access(cx, conn, presented, Ok(access)),
             Lookup::Full => {
                 cx.report_limit(ResourceLimit::TokenQueue);
@@ -185,12 +160,12 @@ impl Authorizer {
             Lookup::Waiting => {}
             Lookup::Miss => {
                 // An empty node learns only while it joins whether the cluster has any objects.
-                let objects = &cx.snapshot.registry;
+                let objects = &cx.io.snapshot.registry;
                 let is_partial = objects.is_pending || !cx.is_ready && objects.tenants.is_empty();
                 let registry = (!is_partial).then(|| Arc::clone(objects));
-                let (worker, (port, token)) = (cx.worker, presented);
+                let (worker, (port, token)) = (cx.io.id, presented);
                 let message = ToVerifier::Verify { worker, port, token, is_recheck, registry };
-                cx.actions.push_back(message.send());
+                cx.io.actions.push_back(message.send());
             }
         }
     }
@@ -204,17 +179,23 @@ impl Authorizer {
     ) {
         // The objects may have changed during the verification.
         let found = found.and_then(|holder| {
-            grants::restrict_principal(&cx.snapshot.registry, presented.0, holder, cx.unix_time())
-                .map_err(TokenError::Other)
+            grants::restrict_principal(
+                &cx.io.snapshot.registry,
+                presented.0,
+                holder,
+                cx.unix_time(),
+            )
+            .map_err(TokenError::Other)
         });
-        let subdomains = cx.config.public_url.is_some();
+        let subdomains = cx.io.config.public_url.is_some();
         self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.covers_plain_names);
         let access = found.map(|holder| {
-            Access::new(cx.now, holder)
+            Access::new(cx.io.now(), holder)
                 .with_subdomains(subdomains)
-                .with_registry(&cx.snapshot.registry)
+                .with_registry(&cx.io.snapshot.registry)
         });
-        let Some(waiting) = self.tokens.complete(cx.now, presented, access.as_ref().ok()) else {
+        let Some(waiting) = self.tokens.complete(cx.io.now(), presented, access.as_ref().ok())
+        else {
             return;
         };
         if let Ok(access) = &access {
@@ -278,5 +259,36 @@ impl Authorizer {
         {
             self.token_holders.add_client(conn, access.grant());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::auth::Grant;
+    use crate::node::worker::test_kit::{config, conns, io};
+
+    #[test]
+    fn token_is_verified_once_for_all_connections_until_the_keys_change() {
+        let mut io = io(&config());
+        let mut authorizer = Authorizer::new(&io.seed);
+        let mut table = Connections::new();
+        let mut reporter = Reporter::default();
+        let mut cx =
+            Context { io: &mut io, conns: &mut table, reporter: &mut reporter, is_ready: true };
+        let presented = (Port::Proxy, Token::new(b"secret"));
+        let [first, second, third] = conns();
+
+        authorizer.verify_token(&mut cx, first, presented.clone(), None);
+        authorizer.verify_token(&mut cx, second, presented.clone(), None);
+        let grant = Grant { lasts: Duration::from_hours(1), ..Grant::default() };
+        let holder = Arc::new(Principal::from_grant(Port::Proxy, grant));
+        authorizer.on_verified(&mut cx, &presented, Ok(holder));
+        authorizer.verify_token(&mut cx, third, presented.clone(), None);
+        assert_eq!(cx.io.actions.len(), 1);
+
+        authorizer.reverify_all_tokens(&mut cx);
+        authorizer.verify_token(&mut cx, first, presented, None);
+        assert_eq!(cx.io.actions.len(), 2);
     }
 }

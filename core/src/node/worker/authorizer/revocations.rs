@@ -44,8 +44,8 @@ impl Authorizer {
                 Change::Remove(_) => self.revocations.apply(change),
             }
         }
-        cx.send_to_control_plane(ToControlPlane::Enforced(
-            cx.worker,
+        cx.io.send_to_control_plane(ToControlPlane::Enforced(
+            cx.io.id,
             EnforcedVersion::Revocations(update.serial),
         ));
     }
@@ -53,7 +53,8 @@ impl Authorizer {
     /// Closes the tunnels and aborts the calls that a revocation applies to.
     pub(in crate::node::worker) fn enforce(&mut self, cx: &mut Context<'_>, new: &Revocation) {
         let extended = self.future_dated_tokens.extend_revocation(new);
-        if new.of == Revoked::Endpoint || new.of == Revoked::Subject && cx.snapshot.login.is_some()
+        if new.of == Revoked::Endpoint
+            || new.of == Revoked::Subject && cx.io.snapshot.login.is_some()
         {
             self.revocations.apply(&Change::Add(new.clone()));
         }
@@ -69,10 +70,12 @@ impl Authorizer {
             } else {
                 &extended
             };
-            cx.with_connection(conn, |connection, now| connection.on_revocation(now, applied));
+            cx.conns.with_connection(cx.io, conn, |connection, now| {
+                connection.on_revocation(now, applied);
+            });
         }
         if extended != *new {
-            cx.send_to_control_plane(ToControlPlane::Revoked(extended));
+            cx.io.send_to_control_plane(ToControlPlane::Revoked(extended));
         }
     }
 

@@ -26,7 +26,7 @@ impl Authorizer {
         let Some(id) = holder.tenant().and(holder.grant.id.as_ref()) else { return };
         self.token_holders.credential_conns.insert(conn);
         if self.reported_credentials.insert(id.clone()) {
-            cx.actions.extend(
+            cx.io.actions.extend(
                 holder.credential_key().map(|it| ToControlPlane::CredentialUsed(it).send()),
             );
         }
@@ -45,7 +45,7 @@ impl Authorizer {
                 self.reverify_connection(cx, conn);
             }
         }
-        cx.send_to_control_plane(ToControlPlane::CredentialsInUse(keys));
+        cx.io.send_to_control_plane(ToControlPlane::CredentialsInUse(keys));
     }
 
     /// Enforces the removals of access since the registry `before`.
@@ -54,7 +54,7 @@ impl Authorizer {
         cx: &mut Context<'_>,
         before: &Registry,
     ) {
-        let registry = Arc::clone(&cx.snapshot.registry);
+        let registry = Arc::clone(&cx.io.snapshot.registry);
         let tenants = registry.tenants.changes_since(&before.tenants);
         if self.has_plain_names && !tenants.is_empty() {
             // A new tenant takes its names away from the credentials with plain names.
@@ -108,7 +108,7 @@ impl Authorizer {
         endpoint: &EndpointId,
     ) {
         self.token_holders.add_tunnel(conn, endpoint);
-        let registry = &cx.snapshot.registry;
+        let registry = &cx.io.snapshot.registry;
         let token = cx.conns.agent(conn).and_then(AgentConnection::credentials);
         let holder = token.map(|(.., access)| Arc::clone(access.principal()));
         let holder = holder.map(|holder| {
@@ -126,14 +126,16 @@ impl Authorizer {
             _ if registry.is_endpoint_suspended(endpoint) => AccessWithdrawal::TenantSuspended,
             Some(Ok(_)) | None => return,
         };
-        cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
+        cx.conns.with_agent(cx.io, conn, |agent, now| agent.withdraw_access(now, withdrawal));
     }
 
     fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: AccessWithdrawal) {
         for conn in self.token_holders.find_by_tenant(name) {
             match cx.conns.agent(conn).map(AgentConnection::token_endpoints) {
                 Some(own) if own.iter().any(|id| owning_tenant(id.as_str()) == name) => {
-                    cx.with_agent(conn, |agent, now| agent.withdraw_access(now, withdrawal));
+                    cx.conns.with_agent(cx.io, conn, |agent, now| {
+                        agent.withdraw_access(now, withdrawal);
+                    });
                 }
                 None if withdrawal == AccessWithdrawal::TenantDeleted => {
                     self.reverify_connection(cx, conn);
@@ -149,7 +151,8 @@ impl Authorizer {
     /// Revokes the signed tokens that predate a tenant's deletion, but claim a later issue time.
     /// They would otherwise become valid again at that time.
     fn revoke_future_dated(&self, cx: &mut Context<'_>, name: &str) {
-        let deleted = cx.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
+        let deleted =
+            cx.io.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
         let seconds = |time: u64| u32::try_from(time).unwrap_or(u32::MAX);
         let signed =
             self.future_dated_tokens.future_dated_at(deleted).filter(|it| it.tenant().is_none());
@@ -165,7 +168,7 @@ impl Authorizer {
                 let lasts = seconds(grant.lasts.as_secs().saturating_add(2 * CLOCK_SKEW));
                 let revocation =
                     Revocation::with_duration(Revoked::Token, id, seconds(deleted), lasts);
-                cx.actions.push_back(ToControlPlane::Revoked(revocation).send());
+                cx.io.actions.push_back(ToControlPlane::Revoked(revocation).send());
             }
         }
     }
@@ -175,10 +178,13 @@ impl Authorizer {
 fn end_credential_use(cx: &mut Context<'_>, conn: ConnId, revocation: &Revocation) {
     match cx.conns.agent(conn) {
         Some(agent) if !agent.is_revoked_by(revocation) => {}
-        Some(_) => cx.with_agent(conn, |agent, now| {
+        Some(_) => cx.conns.with_agent(cx.io, conn, |agent, now| {
             agent.withdraw_access(now, AccessWithdrawal::CredentialDeleted);
         }),
-        None => cx.with_connection(conn, |client, now| client.on_revocation(now, revocation)),
+        None => {
+            cx.conns
+                .with_connection(cx.io, conn, |client, now| client.on_revocation(now, revocation));
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::cluster::management::Registry;
 use crate::interface::host::Port;
 use crate::node::model::access::Access;
 use crate::node::model::fair_shares::FairShares;
-use crate::node::worker::waits::DECISION_TIMEOUT;
+use crate::node::worker::limiter::DECISION_TIMEOUT;
 
 /// A worker's token cache and pending verifications.
 #[derive(Debug, Default)]

@@ -1,14 +1,12 @@
 //! Eviction at the connection limit: closes the longest idle or stalled connections to admit new
 //! ones.
 
-use super::Worker;
-use super::connections::Entry;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
-use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::connection::Inactivity;
+use crate::node::worker::connections::Entry;
 
 /// A cached ranking of the best connections to evict.
 #[derive(Default, Debug)]
@@ -23,7 +21,7 @@ pub(super) struct EvictionCandidates {
 
 /// The eviction priority of a connection. The smallest value is evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum EvictionOrder {
+pub(super) enum EvictionOrder {
     /// An idle connection, which can be closed without losing a request.
     Idle(Instant),
     Stalled(Instant),
@@ -31,37 +29,15 @@ enum EvictionOrder {
     RecentlyIdle(Instant),
 }
 
-impl Worker {
-    /// Evicts connections until fewer than `most` remain, as far as that is possible.
-    ///
-    /// Closing an idle connection loses nothing, and resetting a stalled one loses its requests.
-    /// UDP flows rank in between.
-    pub(super) fn evict_connections(&mut self, most: usize) {
-        let now = self.clock.now();
-        while self.conns.len() >= most {
-            let inactive = self.eviction_candidates.next(now, &self.conns, most);
-            let order = inactive.and_then(|conn| rank(self.conns.get(conn)?, now));
-            if matches!(order, None | Some(EvictionOrder::Stalled(_)))
-                && let Some(flow) = self.udp_flows.eviction_candidate(now)
-            {
-                self.evict_udp_flow(flow);
-            } else if let Some(conn) = inactive
-                && let Some(entry) = self.conns.get_mut(conn)
-            {
-                entry.connection_mut().evict(now);
-                self.poll_connection(conn);
-            } else {
-                return;
-            }
-            self.report_limit(ResourceLimit::Evictions, None);
-        }
-    }
-}
-
 impl EvictionCandidates {
     /// Returns the next connection to evict so that fewer than `most` remain. Returns `None` if
     /// there is room, or if too few connections are inactive to make room.
-    fn next(&mut self, now: Instant, conns: &ConnMap<Entry>, most: usize) -> Option<ConnId> {
+    pub(super) fn next(
+        &mut self,
+        now: Instant,
+        conns: &ConnMap<Entry>,
+        most: usize,
+    ) -> Option<(ConnId, EvictionOrder)> {
         let excess = conns.len().checked_sub(most).filter(|_| now >= self.next_scan_at)?;
         let ranked = &mut self.ranked;
         loop {
@@ -87,7 +63,7 @@ impl EvictionCandidates {
                 return None;
             };
             if conns.get(conn).is_some_and(|entry| rank(entry, now) == Some(was)) {
-                return Some(conn);
+                return Some((conn, was));
             }
         }
     }

@@ -4,7 +4,8 @@
 //! and to the [limit for targets that end calls early](FastFailureTracker).
 
 use super::outcome::{AttemptEnd, CANCEL_FAILURE_THRESHOLD, Outcome, Stage};
-use crate::basics::id::{ConnId, InstanceId};
+use super::usability::Signals;
+use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
@@ -49,6 +50,15 @@ struct Attempt {
     record_readers: Option<Box<Readers>>,
 }
 
+/// A choice among several targets, whose result informs later choices.
+#[derive(Debug)]
+pub(super) struct WatchedChoice {
+    pub(super) endpoint: RouteKey,
+    pub(super) upstream: Upstream,
+    /// Whether the client is bound to the upstream.
+    pub(super) is_sticky: bool,
+}
+
 /// The ranks of one call's targets. It is empty, and needs no allocation, if all are healthy.
 #[derive(Default, Debug)]
 pub(super) struct Ranking {
@@ -57,7 +67,7 @@ pub(super) struct Ranking {
     /// The number of usable tunnels of the nodes that also have unavailable or silent ones.
     weights: BTreeMap<Target, u32>,
     /// The ejected targets that the worker must ping now.
-    pub(super) targets_to_ping: Vec<Target>,
+    targets_to_ping: Vec<Target>,
 }
 
 impl Ranking {
@@ -83,6 +93,10 @@ impl Ranking {
         self.ranks.get(&target).copied().unwrap_or(Rank::Normal)
     }
 
+    pub(super) fn targets_to_ping(&self) -> &[Target] {
+        &self.targets_to_ping
+    }
+
     /// Lowers the rank of a silent upstream, or the weight of a node with some silent tunnels.
     fn account_for_silence(&mut self, upstream: Upstream, responsive_tunnels: u32) {
         if responsive_tunnels == 0 {
@@ -99,33 +113,32 @@ impl Ranking {
 }
 
 impl Health {
-    /// Ranks the targets of a call. A call that another node `forwarded` can use only local tunnels.
+    /// Ranks the targets of a call by their usability, and by the results of earlier calls.
     pub(super) fn rank(
         &mut self,
-        now: Instant,
-        (call, forwarded): (&PendingCall, bool),
+        call: &PendingCall,
         routes: &Routes,
-        silent_nodes: &BTreeSet<InstanceId>,
-        is_healthy: impl Fn(Target) -> bool,
+        signals: &Signals<'_>,
     ) -> Ranking {
-        let (endpoint, mut ranking) = (&call.endpoint, Ranking::default());
-        let available = routes.availability(endpoint);
-        if available.is_fully_responsive()
-            && silent_nodes.is_empty()
+        let Signals { now, is_forwarded, .. } = *signals;
+        let endpoint = &call.endpoint;
+        let mut ranking = Ranking::default();
+        if signals.are_all_responsive()
             && !self.outliers.has_suspects(endpoint)
             && !self.fast_failures.has_suspects(now, endpoint)
         {
             return ranking;
         }
         self.record_stable_connections(now);
+        let is_healthy = |target| signals.has_healthy_path(target);
         let mut upstreams = routes.upstreams(endpoint).to_vec();
-        upstreams.retain(|one| !(forwarded && one.place.is_remote()));
-        let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
+        upstreams.retain(|one| !(is_forwarded && one.place.is_remote()));
+        let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !is_forwarded);
         let mut shortcuts =
             shortcuts.map(|&(target, _)| Upstream { place: target, weight: 1 }).collect();
         for group in [&mut upstreams, &mut shortcuts] {
             group.retain_mut(|one| {
-                let tunnels = available.available_tunnels(*one);
+                let tunnels = signals.usability(*one).available_tunnels;
                 if tunnels == 0 {
                     ranking.ranks.insert(one.place, Rank::Unavailable);
                     // The agent reports its recovery, which makes a back-off unnecessary.
@@ -136,7 +149,7 @@ impl Health {
                 one.weight = tunnels;
                 tunnels > 0
             });
-            self.outliers.update_ejections(now, endpoint, group, &is_healthy, &mut ranking.ranks);
+            self.outliers.update_ejections(now, endpoint, group, is_healthy, &mut ranking.ranks);
         }
         if call.tried.is_some() || is_sticky(call) {
             // A retry has already been delayed, and a sticky client would lose its session.
@@ -147,15 +160,12 @@ impl Health {
                 now,
                 endpoint,
                 &upstreams,
-                &is_healthy,
+                is_healthy,
                 &mut ranking.ranks,
             );
         }
         for upstream in upstreams {
-            let has_silent_link =
-                matches!(upstream.place, Target::Node(node) if silent_nodes.contains(&node));
-            let tunnels = if has_silent_link { 0 } else { available.responsive_tunnels(upstream) };
-            ranking.account_for_silence(upstream, tunnels);
+            ranking.account_for_silence(upstream, signals.usability(upstream).responsive_tunnels);
         }
         for (target, rank) in &mut ranking.ranks {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {
@@ -170,20 +180,19 @@ impl Health {
         ranking
     }
 
-    /// Starts watching an attempt that is sent to `target`. That is either the `chosen` upstream,
-    /// or a shortcut that bypasses the node `holder`.
+    /// Starts watching an attempt, which a `shortcut` can carry in place of the chosen upstream.
     pub(super) fn watch_attempt(
         &mut self,
         last_sent_at: Instant,
-        (call, endpoint): (CallId, RouteKey),
-        chosen: Upstream,
-        (target, holder): (Target, Option<InstanceId>),
-        sticky: bool,
+        call: CallId,
+        choice: WatchedChoice,
+        shortcut: Option<Target>,
     ) {
+        let WatchedChoice { endpoint, upstream: chosen, is_sticky: sticky } = choice;
         let outliers = &mut self.outliers;
         let upstream = (chosen, outliers.begin_attempt(last_sent_at, &endpoint, chosen.place));
-        let shortcut =
-            holder.map(|_| (target, outliers.begin_attempt(last_sent_at, &endpoint, target)));
+        let shortcut = shortcut
+            .map(|target| (target, outliers.begin_attempt(last_sent_at, &endpoint, target)));
         self.fast_failures.count_call(&endpoint, chosen);
         let attempt = Attempt {
             endpoint,
@@ -231,7 +240,8 @@ impl Health {
     fn on_callee_event(&mut self, now: Instant, key: Key, event: &StreamEvent) {
         self.record_stable_connections(now);
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
-        let (before, endpoint) = (attempt.stage, &attempt.endpoint);
+        let before = attempt.stage;
+        let endpoint = &attempt.endpoint;
         let is_raw = || endpoint.protocol != Protocol::Http;
         let expects_data = || self.fast_failures.has_sent_data(endpoint);
         let outcome = match (&mut attempt.record_readers, event) {

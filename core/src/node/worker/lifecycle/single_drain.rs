@@ -1,12 +1,10 @@
 //! A worker's part in the shutdown of a single server (`spec/restart.md#shutdown`).
 
-use super::Worker;
-use super::connections::{Entry, Kind};
-use super::drain::Lifecycle;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::node::connections::connection::{Role, ShutdownStep};
-use crate::node::message::{Activity, SHORT_REQUEST, ToControlPlane};
+use crate::node::message::SHORT_REQUEST;
+use crate::node::worker::connections::{Connections, Entry, Kind};
 use crate::proxy::call::Record;
 
 /// The times of a single server's shutdown.
@@ -17,12 +15,48 @@ pub(super) struct SingleDrain {
     /// When the worker last had a request in flight, or else when the ports closed.
     busy_at: Instant,
     /// When the worker next checks whether its requests have finished, once the ports are closed.
-    pub(super) next_check: Instant,
+    next_check: Instant,
+}
+
+impl SingleDrain {
+    pub(super) fn new(now: Instant, grace_period: Duration) -> Self {
+        Self { grace_end: now + grace_period, ports_closed_at: now, busy_at: now, next_check: now }
+    }
+
+    pub(super) fn on_ports_closed(&mut self, now: Instant) {
+        self.ports_closed_at = now;
+        self.busy_at = now;
+        self.next_check = now + CHECK_INTERVAL;
+    }
+
+    /// Returns whether the second shutdown step is over, although connections are still open.
+    pub(super) fn has_finished_requests(
+        &mut self,
+        now: Instant,
+        survey: &Survey,
+        is_listening: bool,
+        linger_timeout: Duration,
+    ) -> bool {
+        self.next_check = now + CHECK_INTERVAL;
+        let is_in_grace_period = now < self.grace_end;
+        if survey.youngest_request.is_some_and(|age| is_in_grace_period || age < SHORT_REQUEST) {
+            self.busy_at = now;
+            return false;
+        }
+        // A port counts as listening until its TLS handshakes have ended.
+        let awaits_handshakes = is_listening && now < self.ports_closed_at + SILENCE;
+        let lingers = survey.has_active_connection && now < self.busy_at + linger_timeout;
+        !awaits_handshakes && !lingers
+    }
+
+    pub(super) const fn next_check(&self) -> Instant {
+        self.next_check
+    }
 }
 
 /// What the clients of a worker are doing.
-#[derive(Default)]
-struct Survey {
+#[derive(Default, Debug)]
+pub(in crate::node::worker) struct Survey {
     oldest_request: Option<Duration>,
     youngest_request: Option<Duration>,
     /// Whether a client may be about to send a request, or may still be reading a response. Data
@@ -30,75 +64,30 @@ struct Survey {
     has_active_connection: bool,
 }
 
-impl Worker {
-    /// Starts the first shutdown step, in which clients and agents are served as before.
-    pub(super) fn start_single_drain(&mut self) {
-        if self.lifecycle != Lifecycle::Serving {
-            return;
-        }
-        let now = self.clock.now();
-        let grace_end = now + self.config.grace_period;
-        self.single_drain =
-            Some(SingleDrain { grace_end, ports_closed_at: now, busy_at: now, next_check: now });
-        self.start_drain_delay();
-        if !self.config.is_drain_delay_set {
-            self.lifecycle = Lifecycle::DrainDelay(now + DRAIN_DELAY, now + DRAIN_DELAY);
-        }
-    }
-
-    pub(super) fn report_activity(&mut self) {
-        let now = self.clock.now();
-        let is_in_drain_delay =
-            matches!(self.lifecycle, Lifecycle::DrainDelay(until, _) if until > now);
-        let oldest_request = self.survey(now).oldest_request;
-        let activity = Activity { is_in_drain_delay, oldest_request };
-        self.send_to_control_plane(ToControlPlane::Activity(activity));
-    }
-
-    /// Starts the second shutdown step, when the control plane expects it to be short.
-    pub(super) fn close_single_ports(&mut self) {
-        let now = self.clock.now();
-        if let (Some(drain), Lifecycle::DrainDelay(..)) = (&mut self.single_drain, self.lifecycle) {
-            drain.ports_closed_at = now;
-            drain.busy_at = now;
-            drain.next_check = now + CHECK_INTERVAL;
-            self.drain();
-        }
-    }
-
-    /// Returns whether the second shutdown step is over, although connections are still open.
-    pub(super) fn has_finished_requests(&mut self, now: Instant) -> bool {
-        let survey = self.survey(now);
-        let Some(drain) = &mut self.single_drain else { return false };
-        drain.next_check = now + CHECK_INTERVAL;
-        let is_in_grace_period = now < drain.grace_end;
-        if survey.youngest_request.is_some_and(|age| is_in_grace_period || age < SHORT_REQUEST) {
-            drain.busy_at = now;
-            return false;
-        }
-        // A port counts as listening until its TLS handshakes have ended.
-        let awaits_handshakes = self.listening && now < drain.ports_closed_at + SILENCE;
-        let lingers =
-            survey.has_active_connection && now < drain.busy_at + self.config.limits.linger_timeout;
-        !awaits_handshakes && !lingers
-    }
-
-    fn survey(&mut self, now: Instant) -> Survey {
-        let mut survey = Survey::default();
-        for entry in self.conns.values_mut() {
+impl Survey {
+    /// Surveys a worker's clients, including those that have left an unsent request body behind.
+    pub(in crate::node::worker) fn new(
+        now: Instant,
+        conns: &mut Connections,
+        has_unsent_bodies: bool,
+    ) -> Self {
+        let mut survey = Self::default();
+        for entry in conns.values_mut() {
             if matches!(entry.connection().role(), Role::Client | Role::InboundLink) {
                 survey.add_connection(now, entry);
             }
         }
-        if !self.unsent_bodies.is_empty() {
+        if has_unsent_bodies {
             // The client has left before the service has read the body, so the service is slow.
             survey.add_request(Duration::MAX);
         }
         survey
     }
-}
 
-impl Survey {
+    pub(super) const fn oldest_request(&self) -> Option<Duration> {
+        self.oldest_request
+    }
+
     fn add_connection(&mut self, now: Instant, entry: &mut Entry) {
         let silence = now.since(entry.last_io);
         let connection = entry.connection_mut();
@@ -122,7 +111,7 @@ impl Survey {
         self.has_active_connection |= !has_session && (has_output || silence < SILENCE);
     }
 
-    fn add_request(&mut self, age: Duration) {
+    pub(super) fn add_request(&mut self, age: Duration) {
         self.oldest_request = self.oldest_request.max(Some(age));
         self.youngest_request = Some(self.youngest_request.map_or(age, |other| other.min(age)));
     }
@@ -161,7 +150,7 @@ fn is_session(record: &Record, now: Instant, silence: Duration) -> bool {
 }
 
 /// The time for which `/ready` fails before the ports close, unless `drain-delay` is set.
-const DRAIN_DELAY: Duration = Duration::from_secs(1);
+pub(super) const DRAIN_DELAY: Duration = Duration::from_secs(1);
 /// The time without data after which a connection is not waited for. It covers a round trip to
 /// almost any client.
 const SILENCE: Duration = Duration::from_millis(500);

@@ -2,18 +2,15 @@
 //!
 //! The control plane answers every message, but its thread can be stalled or far behind.
 
-use super::Worker;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
-use crate::interface::resource_limit::ResourceLimit;
-use crate::node::connections::check::Decision;
 use crate::node::message::CallId;
 
 /// What waits for which answer of the control plane.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Wait {
+pub(in crate::node::worker) enum Wait {
     /// A new connection or tunnel waits for its quota.
     Quota(ConnId),
     /// The request with this serial number waits for the receipt of a rate limit.
@@ -42,30 +39,18 @@ impl Waits {
         self.0.len() < before
     }
 
+    /// Removes and returns a wait that has timed out.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Wait> {
+        self.0.pop(now)
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.0.deadline()
     }
 }
 
-impl Worker {
-    /// Refuses whatever has waited too long. A quota or rate limit is a guard, so a missing answer
-    /// never admits anything.
-    pub(super) fn expire_waits(&mut self, now: Instant) {
-        while let Some(wait) = self.waits.0.pop(now) {
-            self.report_limit(ResourceLimit::ControlPlaneWait, None);
-            match wait {
-                Wait::Quota(conn) => self.remove_connection(conn),
-                Wait::RateLimit(conn, serial) => {
-                    self.deliver_decision(conn, &Decision::TimedOut(serial));
-                }
-                Wait::Upstream(call) => _ = self.notify_routed(call, None),
-            }
-        }
-    }
-}
-
 /// The maximum time to wait for a decision that another thread makes without delay.
-pub(super) const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
+pub(in crate::node::worker) const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time to wait for an upstream. The control plane holds such calls on purpose, so this
 /// must exceed its longest hold.
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(30);

@@ -19,7 +19,7 @@ use uploads::Uploads;
 
 /// The traffic shaper of one worker.
 #[derive(Debug)]
-pub(in crate::node) struct Shaper {
+pub(super) struct Shaper {
     downloads: Downloads,
     uploads: Uploads,
     released: ReleasedEvents,
@@ -30,20 +30,20 @@ type ReleasedEvents = VecDeque<(CallId, StreamEvent)>;
 
 /// The current time and limits.
 #[derive(Clone, Copy)]
-pub(in crate::node) struct Context<'a> {
-    pub(in crate::node) now: Instant,
-    pub(in crate::node) registry: &'a Registry,
+pub(super) struct Context<'a> {
+    pub(super) now: Instant,
+    pub(super) registry: &'a Registry,
 }
 
 impl Shaper {
-    pub(in crate::node) fn new(workers: u16) -> Self {
+    pub(super) fn new(workers: u16) -> Self {
         let (downloads, uploads) = (Downloads::new(workers), Uploads::new(workers));
         Self { downloads, uploads, released: ReleasedEvents::new() }
     }
 
     /// Returns a callee's event, unless the event is delayed. `tenant` returns the owner of the
     /// call's endpoint if the call is a client's, and the direction of the event is still open.
-    pub(in crate::node) fn on_callee_event<'a>(
+    pub(super) fn on_callee_event<'a>(
         &mut self,
         cx: Context<'_>,
         (call, event): (CallId, StreamEvent),
@@ -66,12 +66,7 @@ impl Shaper {
     }
 
     /// Observes a caller's event, which is never delayed.
-    pub(in crate::node) fn on_caller_event(
-        &mut self,
-        cx: Context<'_>,
-        call: CallId,
-        event: &StreamEvent,
-    ) {
+    pub(super) fn on_caller_event(&mut self, cx: Context<'_>, call: CallId, event: &StreamEvent) {
         match event {
             StreamEvent::Data { bytes, end } => {
                 self.uploads.on_data(cx, (call, bytes.len(), *end), &mut self.released);
@@ -87,23 +82,23 @@ impl Shaper {
     }
 
     /// Counts the bandwidth that another worker has used.
-    pub(in crate::node) fn on_report(&mut self, now: Instant, report: &BandwidthUsage) {
+    pub(super) fn on_report(&mut self, now: Instant, report: &BandwidthUsage) {
         self.downloads.scheduler.on_report(now, &report.downloads);
         self.uploads.scheduler.on_report(now, &report.uploads);
     }
 
-    pub(in crate::node) fn tick(&mut self, cx: Context<'_>) {
+    pub(super) fn tick(&mut self, cx: Context<'_>) {
         self.downloads.release_due(cx, &mut self.released);
         self.uploads.release_due(cx, &mut self.released);
     }
 
     /// Returns the next event to deliver. Deliver all events before the next one from a callee.
-    pub(in crate::node) fn poll(&mut self) -> Option<(CallId, StreamEvent)> {
+    pub(super) fn poll(&mut self) -> Option<(CallId, StreamEvent)> {
         self.released.pop_front()
     }
 
     /// Takes the report for the other workers, if one is due.
-    pub(in crate::node) fn take_report(&mut self) -> Option<BandwidthUsage> {
+    pub(super) fn take_report(&mut self) -> Option<BandwidthUsage> {
         self.has_report().then(|| BandwidthUsage {
             downloads: core::mem::take(&mut self.downloads.scheduler.usage_to_report),
             uploads: core::mem::take(&mut self.uploads.scheduler.usage_to_report),
@@ -111,16 +106,16 @@ impl Shaper {
     }
 
     /// Returns the number of response bytes that the shaper holds back for a call.
-    pub(in crate::node) fn delayed_bytes(&self, call: CallId) -> usize {
+    pub(super) fn delayed_bytes(&self, call: CallId) -> usize {
         self.downloads.buffered_bytes(call)
     }
 
     /// Returns whether there is an event or a report to take.
-    pub(in crate::node) fn has_output(&self) -> bool {
+    pub(super) fn has_output(&self) -> bool {
         !self.released.is_empty() || self.has_report()
     }
 
-    pub(in crate::node) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         let uploads = self.uploads.scheduler.deadline();
         self.downloads.scheduler.deadline().into_iter().chain(uploads).min()
     }

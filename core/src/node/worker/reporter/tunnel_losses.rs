@@ -5,7 +5,7 @@ use crate::basics::time::Instant;
 
 /// The number of broken tunnels in each of the latest minutes that had any.
 #[derive(Default, Debug)]
-pub(in crate::node) struct TunnelLosses(VecDeque<(Instant, u64)>);
+pub(super) struct TunnelLosses(VecDeque<(Instant, u64)>);
 
 impl TunnelLosses {
     pub(super) fn record(&mut self, now: Instant) {
@@ -17,7 +17,7 @@ impl TunnelLosses {
     }
 
     /// Returns the losses in the past ten minutes, or 0 if they have stopped.
-    pub(in crate::node) fn ongoing(&self, now: Instant) -> u64 {
+    pub(super) fn ongoing(&self, now: Instant) -> u64 {
         if self.0.back().is_none_or(|(start, _)| now.since(*start) >= QUIET_PERIOD) {
             return 0;
         }

@@ -1,6 +1,6 @@
-//! A worker's table of connections, with the queues of those that must be polled.
+//! One connection of any kind, with the worker's bookkeeping for it.
 
-use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
@@ -15,90 +15,11 @@ use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::connections::tunnel::inbound::InboundLink;
 use crate::node::connections::tunnel::outbound::OutboundLink;
 use crate::node::model::snapshot::Snapshot;
-use core::ops::{Deref, DerefMut};
-
-/// The connections of a worker, by ID.
-#[derive(Debug)]
-pub(super) struct Connections {
-    entries: ConnMap<Entry>,
-    /// Client and admin connections that need to be polled.
-    dirty_clients: VecDeque<ConnId>,
-    /// Agent and node connections that need to be polled.
-    dirty_tunnels: VecDeque<ConnId>,
-}
-
-impl Connections {
-    pub(super) fn new() -> Self {
-        Self {
-            entries: ConnMap::new(),
-            dirty_clients: VecDeque::new(),
-            dirty_tunnels: VecDeque::new(),
-        }
-    }
-
-    /// Schedules a connection for polling, because it may have new actions.
-    pub(super) fn mark_dirty(&mut self, conn: ConnId) {
-        let Some(entry) = self.entries.get_mut(conn) else { return };
-        if !core::mem::replace(&mut entry.is_dirty, true) {
-            let is_client = matches!(entry.connection().role(), Role::Client | Role::Operator);
-            if is_client { &mut self.dirty_clients } else { &mut self.dirty_tunnels }
-                .push_back(conn);
-        }
-    }
-
-    /// Returns the number of client and admin connections that are scheduled for polling.
-    pub(super) fn dirty_client_count(&self) -> usize {
-        self.dirty_clients.len()
-    }
-
-    /// Takes the next connection to poll. Clients precede tunnels.
-    pub(super) fn next_dirty(&mut self, snapshot: &Arc<Snapshot>) -> Option<ConnId> {
-        let conn = self.dirty_clients.pop_front().or_else(|| self.dirty_tunnels.pop_front())?;
-        if let Some(entry) = self.entries.get_mut(conn) {
-            entry.is_dirty = false;
-            entry.update_registry(snapshot);
-        }
-        Some(conn)
-    }
-
-    /// Returns the connection `conn` if it is an agent's.
-    pub(super) fn agent(&self, conn: ConnId) -> Option<&AgentConnection> {
-        if let Kind::Agent(agent) = &self.get(conn)?.kind { Some(agent) } else { None }
-    }
-
-    /// Applies a function to an agent's connection, and schedules the connection for polling.
-    pub(super) fn with_agent(
-        &mut self,
-        conn: ConnId,
-        snapshot: &Arc<Snapshot>,
-        act: impl FnOnce(&mut AgentConnection),
-    ) {
-        let Some(entry) = self.get_mut(conn) else { return };
-        entry.update_registry(snapshot);
-        if let Kind::Agent(agent) = &mut entry.kind {
-            act(agent);
-            self.mark_dirty(conn);
-        }
-    }
-}
-
-impl Deref for Connections {
-    type Target = ConnMap<Entry>;
-
-    fn deref(&self) -> &ConnMap<Entry> {
-        &self.entries
-    }
-}
-
-impl DerefMut for Connections {
-    fn deref_mut(&mut self) -> &mut ConnMap<Entry> {
-        &mut self.entries
-    }
-}
+use crate::node::worker::io::Io;
 
 /// A connection of any kind.
 #[derive(Debug)]
-pub(super) enum Kind {
+pub(in crate::node::worker) enum Kind {
     /// A client connection that uses HTTP/1.
     Http1(Box<Http1Connection>),
     /// A client connection that uses HTTP/2.
@@ -119,16 +40,16 @@ pub(super) enum Kind {
 
 /// A connection together with the worker's bookkeeping for it.
 #[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) kind: Kind,
+pub(in crate::node::worker) struct Entry {
+    pub(in crate::node::worker) kind: Kind,
     /// The read and write interest last reported to the driver.
     interest: Interest,
     /// Whether the connection is in one of the worker's queues of connections to poll.
-    is_dirty: bool,
+    pub(super) is_dirty: bool,
     /// Whether the ledger's next measurement includes the connection.
-    pub(super) awaits_measurement: bool,
+    pub(in crate::node::worker) awaits_measurement: bool,
     /// The role under which the worker currently counts the connection.
-    pub(super) counted_role: Option<Role>,
+    pub(in crate::node::worker) counted_role: Option<Role>,
     /// The wall-clock time last passed to the connection.
     unix_time: Option<UnixTime>,
     /// The serial number of the registry last passed to the connection.
@@ -136,15 +57,15 @@ pub(super) struct Entry {
     /// The earliest deadline that the timer queue holds for the connection.
     pub(super) scheduled_deadline: Option<Instant>,
     /// Whether the node counts the connection against a quota.
-    pub(super) quota_state: QuotaState,
+    pub(in crate::node::worker) quota_state: QuotaState,
     /// The time of the last socket event.
-    pub(super) last_io: Instant,
+    pub(in crate::node::worker) last_io: Instant,
 }
 
 /// Whether a connection is exempt from quotas, waiting for its quota check, or counted by the
 /// control plane.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) enum QuotaState {
+pub(in crate::node::worker) enum QuotaState {
     /// No quota applies to the connection.
     #[default]
     Uncounted,
@@ -157,31 +78,32 @@ pub(super) enum QuotaState {
 
 impl Entry {
     /// Wraps a new connection, for which no interest has been reported to the driver yet.
-    pub(super) fn new(kind: Kind) -> Self {
-        let (interest, quota_state) = (Interest::default(), QuotaState::default());
-        let (counted_role, unix_time, deadline, last_io) = (None, None, None, Instant::ZERO);
+    pub(in crate::node::worker) fn new(kind: Kind) -> Self {
         Self {
             kind,
-            interest,
+            interest: Interest::default(),
             is_dirty: false,
             awaits_measurement: false,
-            counted_role,
-            unix_time,
+            counted_role: None,
+            unix_time: None,
             registry_serial: 0,
-            scheduled_deadline: deadline,
-            quota_state,
-            last_io,
+            scheduled_deadline: None,
+            quota_state: QuotaState::default(),
+            last_io: Instant::ZERO,
         }
     }
 
     /// Converts an HTTP/1 client connection to another kind of client connection.
-    pub(super) fn convert_http1(self, convert: impl FnOnce(Http1Connection) -> Kind) -> Self {
+    pub(in crate::node::worker) fn convert_http1(
+        self,
+        convert: impl FnOnce(Http1Connection) -> Kind,
+    ) -> Self {
         let kind = if let Kind::Http1(client) = self.kind { convert(*client) } else { self.kind };
         Self { kind, unix_time: None, ..self }
     }
 
     /// Returns the connection as a trait object.
-    pub(super) fn connection(&self) -> &dyn Connection {
+    pub(in crate::node::worker) fn connection(&self) -> &dyn Connection {
         match &self.kind {
             Kind::Http1(client) => &**client,
             Kind::Http2(client) => &**client,
@@ -195,7 +117,7 @@ impl Entry {
     }
 
     /// Returns the connection as a mutable trait object.
-    pub(super) fn connection_mut(&mut self) -> &mut dyn Connection {
+    pub(in crate::node::worker) fn connection_mut(&mut self) -> &mut dyn Connection {
         match &mut self.kind {
             Kind::Http1(client) => &mut **client,
             Kind::Http2(client) => &mut **client,
@@ -209,14 +131,14 @@ impl Entry {
     }
 
     /// Passes the worker's snapshot to the connection, if the registry has changed.
-    pub(super) fn update_registry(&mut self, snapshot: &Arc<Snapshot>) {
+    pub(in crate::node::worker) fn update_registry(&mut self, snapshot: &Arc<Snapshot>) {
         if self.registry_serial != snapshot.registry.serial {
             self.set_snapshot(snapshot);
         }
     }
 
     #[cold]
-    pub(super) fn set_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
+    pub(in crate::node::worker) fn set_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
         self.registry_serial = snapshot.registry.serial;
         if let Kind::Outbound(link) = &mut self.kind {
             link.snapshot = Arc::clone(snapshot);
@@ -227,29 +149,25 @@ impl Entry {
 
     /// Returns the connection after updating its wall-clock time and its registry. Use this for
     /// inputs that may start a request or produce a response.
-    pub(super) fn refreshed_connection(
-        &mut self,
-        now: Instant,
-        unix_time: Option<UnixTime>,
-        snapshot: &Arc<Snapshot>,
-    ) -> &mut dyn Connection {
-        self.update_registry(snapshot);
-        let changed =
-            unix_time.filter(|_| core::mem::replace(&mut self.unix_time, unix_time) != unix_time);
+    pub(in crate::node::worker) fn refreshed_connection(&mut self, io: &Io) -> &mut dyn Connection {
+        self.update_registry(&io.snapshot);
+        let changed = io
+            .unix_time
+            .filter(|_| core::mem::replace(&mut self.unix_time, io.unix_time) != io.unix_time);
         let connection = self.connection_mut();
         if let Some(unix_time) = changed {
-            connection.set_unix_time(now, unix_time);
+            connection.set_unix_time(io.now(), unix_time);
         }
         connection
     }
 
     /// Returns the read capacity, which is 0 while the connection's quota check is pending.
-    pub(super) fn read_capacity(&self) -> usize {
+    pub(in crate::node::worker) fn read_capacity(&self) -> usize {
         if self.quota_state == QuotaState::Pending { 0 } else { self.connection().read_capacity() }
     }
 
     /// Reports changes of the connection's read and write interest to the driver.
-    pub(super) fn report_interest<L>(
+    pub(in crate::node::worker) fn report_interest<L>(
         &mut self,
         conn: ConnId,
         actions: &mut VecDeque<host::Action<L>>,

@@ -179,7 +179,8 @@ impl Stage {
         let grpc = head.fields.get("grpc-status").filter(|code| *code != b"0");
         if head.status.is_informational() && !switches {
             (None, None)
-        } else if head.status.is_server_error() || grpc.is_some_and(|it| GRPC_ERRORS.contains(&it))
+        } else if head.status.is_server_error()
+            || grpc.is_some_and(|code| GRPC_ERRORS.contains(&code))
         {
             (Some(AttemptOutcome::Failure), Some(AttemptEnd::Other))
         } else if head.status.is_client_error() || grpc.is_some() || switches && end {

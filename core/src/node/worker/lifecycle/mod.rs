@@ -1,0 +1,351 @@
+//! The part of a worker that tracks its readiness and orders its graceful shutdown.
+//!
+//! Each transition returns the [`Step`]s that the worker then performs. A new drain step is an entry
+//! in one of those lists, or a new [`Phase`] if the shutdown must wait for the step.
+
+mod single_drain;
+#[cfg(test)]
+mod tests;
+
+pub(super) use single_drain::Survey;
+
+use super::connections::Entry;
+use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+use crate::interface::host::Port;
+use crate::node::connections::connection::ShutdownStep;
+use crate::node::message::Activity;
+use crate::node::model::config::NodeConfig;
+use single_drain::SingleDrain;
+
+/// The state of a worker, from its start to the end of its shutdown.
+#[derive(Debug)]
+pub(super) struct Lifecycle {
+    phase: Phase,
+    readiness: Readiness,
+    /// Whether the proxy port may still deliver new connections.
+    is_listening: bool,
+    /// Whether the drain delay must continue, because agents are still moving.
+    awaits_agents: bool,
+    /// Present once the node shuts down as a single server.
+    single_drain: Option<SingleDrain>,
+    config: Arc<NodeConfig>,
+}
+
+/// The shutdown state of a worker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    Serving,
+    /// New requests are still accepted, so that load balancers have time to deregister the node.
+    /// Each request postpones the end of this delay, up to `limit`. The phase also lasts while
+    /// agents are moving to other nodes.
+    DrainDelay {
+        until: Instant,
+        limit: Instant,
+    },
+    /// Clients are finishing their requests in flight.
+    Draining,
+    /// All clients and forwarding nodes have finished, and the control plane has been notified.
+    Drained,
+    /// Tunnels are closing. Any that remain at the deadline are dropped.
+    Closing(Instant),
+    /// The tunnels are closed. Other nodes still send sync requests until they learn that this node
+    /// has left.
+    TunnelsClosed,
+    /// The cluster has learned that this node has left. Connections that remain at the deadline are
+    /// dropped.
+    Leaving(Instant),
+    Stopped,
+}
+
+/// What the control plane has reported about the node's readiness.
+#[derive(Debug)]
+enum Readiness {
+    /// A single server with stored rules has not reported yet, so these connections wait.
+    ///
+    /// A socket from the server's previous process already has clients in its backlog. Their
+    /// requests would fail if they were read before the stored rules arrive, a moment later.
+    AwaitingRules(Vec<AcceptedConnection>),
+    NotReady,
+    Ready,
+}
+
+/// A connection that has not started yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AcceptedConnection {
+    pub(super) conn: ConnId,
+    pub(super) port: Port,
+    pub(super) peer: IpAddr,
+    /// The worker applies the quota of a UDP flow itself.
+    pub(super) is_udp_flow: bool,
+}
+
+/// Work that the shutdown requires of the worker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// Report the number of calls in flight at the start of the shutdown.
+    ReportDraining,
+    /// Stop listening on these ports, on the public ports and on the redirect port.
+    CloseListeners(&'static [Port]),
+    /// Stop listening on the gossip port.
+    CloseGossipListener,
+    /// Pass this step to every connection, with [`Lifecycle::notify`].
+    Notify(ShutdownStep),
+    /// Report that no clients or forwarding nodes remain.
+    ReportIdle,
+    /// Report the last usage before the control plane stops.
+    ReportTraffic,
+    /// Report the number of calls that closing the tunnels interrupts.
+    ReportInterrupted,
+    /// Drop all connections except the queries of other nodes.
+    DropTunnels,
+    DropAll,
+    /// Tell the driver that the worker has finished.
+    Done,
+}
+
+impl Lifecycle {
+    pub(super) fn new(config: &NodeConfig, shared: Arc<NodeConfig>) -> Self {
+        let readiness = if config.starts_single() && config.starts_pending() {
+            Readiness::AwaitingRules(Vec::new())
+        } else {
+            Readiness::NotReady
+        };
+        Self {
+            phase: Phase::Serving,
+            readiness,
+            is_listening: true,
+            awaits_agents: false,
+            single_drain: None,
+            config: shared,
+        }
+    }
+
+    /// Keeps a new connection if it must wait for the rules. Returns whether it must.
+    pub(super) fn defer(&mut self, accepted: AcceptedConnection) -> bool {
+        if let Readiness::AwaitingRules(waiting) = &mut self.readiness
+            && !matches!(accepted.port, Port::Admin | Port::Gossip)
+        {
+            waiting.push(accepted);
+            return true;
+        }
+        false
+    }
+
+    /// Records the node's readiness, and returns the connections that have waited for it.
+    pub(super) fn set_ready(&mut self, is_ready: bool) -> Vec<AcceptedConnection> {
+        let readiness = if is_ready { Readiness::Ready } else { Readiness::NotReady };
+        match core::mem::replace(&mut self.readiness, readiness) {
+            Readiness::AwaitingRules(waiting) => waiting,
+            Readiness::NotReady | Readiness::Ready => Vec::new(),
+        }
+    }
+
+    /// Records that a port delivers no more connections.
+    pub(super) fn on_listener_closed(&mut self, port: Port) {
+        self.is_listening &= port != Port::Proxy;
+    }
+
+    /// Starts the first shutdown step: agents are asked to reconnect elsewhere, and clients are
+    /// served as before.
+    pub(super) fn start_drain_delay(&mut self, now: Instant) -> Vec<Step> {
+        if self.phase != Phase::Serving {
+            return Vec::new();
+        }
+        let delay = self.config.drain_delay;
+        let limit = now + delay.max(self.config.grace_period / 2);
+        self.phase = Phase::DrainDelay { until: now + delay, limit };
+        vec![Step::ReportDraining, Step::Notify(ShutdownStep::Announce)]
+    }
+
+    /// Starts the first shutdown step of a single server, whose agents have nowhere to move.
+    pub(super) fn start_single_drain(&mut self, now: Instant) -> Vec<Step> {
+        if self.phase != Phase::Serving {
+            return Vec::new();
+        }
+        self.single_drain = Some(SingleDrain::new(now, self.config.grace_period));
+        let steps = self.start_drain_delay(now);
+        if !self.config.is_drain_delay_set {
+            let until = now + single_drain::DRAIN_DELAY;
+            self.phase = Phase::DrainDelay { until, limit: until };
+        }
+        steps
+    }
+
+    /// Extends the drain delay after a client request, which shows that the load balancer still
+    /// routes to this node.
+    pub(super) fn extend_drain_delay(&mut self, now: Instant) {
+        if let Phase::DrainDelay { until, limit } = &mut self.phase {
+            *until = (*until).max((now + self.config.drain_delay).min(*limit));
+        }
+    }
+
+    /// Suspends or resumes the timeout of the first shutdown step.
+    pub(super) fn set_awaiting_agents(&mut self, now: Instant, waits: bool) {
+        self.awaits_agents = waits;
+        if let Phase::DrainDelay { until, .. } = &mut self.phase {
+            *until = (*until).max(now);
+        }
+    }
+
+    /// Starts the second shutdown step of a single server, when the control plane expects that step
+    /// to be short.
+    pub(super) fn close_single_ports(&mut self, now: Instant) -> Vec<Step> {
+        let Some(drain) = &mut self.single_drain else { return Vec::new() };
+        if !matches!(self.phase, Phase::DrainDelay { .. }) {
+            return Vec::new();
+        }
+        drain.on_ports_closed(now);
+        self.drain()
+    }
+
+    /// Starts the third shutdown step: closes the tunnels, which no worker's clients need anymore.
+    /// The gossip port stays open, because the node is a cluster member until it has left.
+    pub(super) fn close_all(&mut self, now: Instant) -> Vec<Step> {
+        match self.phase {
+            Phase::Serving | Phase::DrainDelay { .. } | Phase::Draining | Phase::Drained => {}
+            Phase::Closing(_) | Phase::TunnelsClosed | Phase::Leaving(_) | Phase::Stopped => {
+                return Vec::new();
+            }
+        }
+        self.phase = Phase::Closing(self.close_deadline(now));
+        vec![
+            Step::CloseListeners(&[Port::Proxy, Port::Upstream, Port::Admin]),
+            Step::ReportTraffic,
+            Step::ReportInterrupted,
+            Step::Notify(ShutdownStep::CloseTunnels),
+        ]
+    }
+
+    /// Starts the last shutdown step, once the cluster has learned that the node has left.
+    pub(super) fn leave(&mut self, now: Instant) -> Vec<Step> {
+        if matches!(self.phase, Phase::Leaving(_) | Phase::Stopped) {
+            return Vec::new();
+        }
+        let mut steps = self.close_all(now);
+        self.phase = Phase::Leaving(self.close_deadline(now));
+        steps.extend([Step::CloseGossipListener, Step::Notify(ShutdownStep::Leave)]);
+        steps
+    }
+
+    /// Advances the shutdown when the connections that it waits for have closed.
+    #[inline]
+    pub(super) fn advance(&mut self, has_callers: bool, has_connections: bool) -> Option<Step> {
+        if self.phase == Phase::Draining && !has_callers && !self.is_listening {
+            self.phase = Phase::Drained;
+            Some(Step::ReportIdle)
+        } else if matches!(self.phase, Phase::Leaving(_)) && !has_connections {
+            self.phase = Phase::Stopped;
+            Some(Step::Done)
+        } else {
+            None
+        }
+    }
+
+    /// Advances the shutdown when the current step times out.
+    pub(super) fn tick(&mut self, now: Instant, survey: impl FnOnce() -> Survey) -> Vec<Step> {
+        if self.deadline().is_none_or(|until| until > now) {
+            return Vec::new();
+        }
+        match self.phase {
+            Phase::DrainDelay { .. } => self.drain(),
+            Phase::Draining => {
+                let linger = self.config.limits.linger_timeout;
+                if let Some(drain) = &mut self.single_drain
+                    && drain.has_finished_requests(now, &survey(), self.is_listening, linger)
+                {
+                    self.phase = Phase::Drained;
+                    return vec![Step::ReportIdle];
+                }
+                Vec::new()
+            }
+            Phase::Closing(_) => {
+                self.phase = Phase::TunnelsClosed;
+                vec![Step::DropTunnels]
+            }
+            Phase::Leaving(_) => {
+                self.phase = Phase::Stopped;
+                vec![Step::DropAll, Step::Done]
+            }
+            Phase::Serving | Phase::Drained | Phase::TunnelsClosed | Phase::Stopped => Vec::new(),
+        }
+    }
+
+    /// Passes a shutdown step to a connection.
+    pub(super) fn notify(&self, entry: &mut Entry, now: Instant, step: ShutdownStep) {
+        if self.is_single() {
+            single_drain::notify(entry, now, step);
+        } else {
+            entry.connection_mut().drain(now, step);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::DrainDelay { .. } if self.awaits_agents || self.is_single() => None,
+            Phase::DrainDelay { until, .. } | Phase::Closing(until) | Phase::Leaving(until) => {
+                Some(until)
+            }
+            Phase::Draining => self.single_drain.as_ref().map(SingleDrain::next_check),
+            Phase::Serving | Phase::Drained | Phase::TunnelsClosed | Phase::Stopped => None,
+        }
+    }
+
+    /// Returns the shutdown step of which a new connection must be notified, if any.
+    pub(super) const fn current_step(&self) -> Option<ShutdownStep> {
+        match self.phase {
+            Phase::Serving => None,
+            Phase::DrainDelay { .. } => Some(ShutdownStep::Announce),
+            Phase::Draining
+            | Phase::Drained
+            | Phase::Closing(_)
+            | Phase::TunnelsClosed
+            | Phase::Leaving(_)
+            | Phase::Stopped => Some(ShutdownStep::FinishCalls),
+        }
+    }
+
+    /// Returns what keeps the ports of a draining single server open.
+    pub(super) fn activity(&self, now: Instant, survey: &Survey) -> Activity {
+        let is_in_drain_delay =
+            matches!(self.phase, Phase::DrainDelay { until, .. } if until > now);
+        Activity { is_in_drain_delay, oldest_request: survey.oldest_request() }
+    }
+
+    pub(super) const fn is_ready(&self) -> bool {
+        matches!(self.readiness, Readiness::Ready)
+    }
+
+    /// Returns `true` until the shutdown starts.
+    pub(super) const fn is_serving(&self) -> bool {
+        matches!(self.phase, Phase::Serving)
+    }
+
+    pub(super) const fn is_stopped(&self) -> bool {
+        matches!(self.phase, Phase::Stopped)
+    }
+
+    /// Returns whether the node shuts down as a single server.
+    pub(super) const fn is_single(&self) -> bool {
+        self.single_drain.is_some()
+    }
+
+    /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
+    fn drain(&mut self) -> Vec<Step> {
+        self.phase = Phase::Draining;
+        vec![
+            Step::CloseListeners(&[Port::Proxy, Port::Upstream]),
+            Step::Notify(ShutdownStep::FinishCalls),
+        ]
+    }
+
+    /// Returns when the connections that start to close now are dropped.
+    fn close_deadline(&self, now: Instant) -> Instant {
+        now + if self.is_single() {
+            single_drain::CLOSE_TIMEOUT
+        } else {
+            self.config.limits.linger_timeout
+        }
+    }
+}

@@ -1,0 +1,95 @@
+use super::*;
+use crate::node::worker::test_kit::{ADDRESS, at, config, conns};
+
+/// Returns the lifecycle of a worker with a drain delay of 5 s and a grace period of 60 s.
+fn lifecycle() -> Lifecycle {
+    Lifecycle::new(&config(), Arc::new(config()))
+}
+
+fn tick(lifecycle: &mut Lifecycle, now: Instant) -> Vec<Step> {
+    lifecycle.tick(now, Survey::default)
+}
+
+#[test]
+fn shutdown_closes_clients_then_tunnels_then_gossip() {
+    let mut lifecycle = lifecycle();
+    assert!(lifecycle.start_drain_delay(at(0)).contains(&Step::Notify(ShutdownStep::Announce)));
+    assert_eq!(tick(&mut lifecycle, at(4)), []);
+    assert!(tick(&mut lifecycle, at(5)).contains(&Step::Notify(ShutdownStep::FinishCalls)));
+    lifecycle.on_listener_closed(Port::Proxy);
+    assert_eq!(lifecycle.advance(true, true), None);
+    assert_eq!(lifecycle.advance(false, true), Some(Step::ReportIdle));
+    let closing = lifecycle.close_all(at(6));
+    assert_eq!(closing.last(), Some(&Step::Notify(ShutdownStep::CloseTunnels)));
+    assert!(!closing.contains(&Step::CloseGossipListener));
+    assert_eq!(
+        lifecycle.leave(at(7)),
+        [Step::CloseGossipListener, Step::Notify(ShutdownStep::Leave)]
+    );
+    assert_eq!(lifecycle.advance(false, true), None);
+    assert_eq!(lifecycle.advance(false, false), Some(Step::Done));
+    assert!(lifecycle.is_stopped() && lifecycle.deadline().is_none());
+}
+
+#[test]
+fn drain_waits_for_the_backlog_of_the_proxy_port() {
+    let mut lifecycle = lifecycle();
+    lifecycle.start_drain_delay(at(0));
+    tick(&mut lifecycle, at(5));
+    lifecycle.on_listener_closed(Port::Upstream);
+    assert_eq!(lifecycle.advance(false, false), None);
+}
+
+#[test]
+fn requests_extend_the_drain_delay_up_to_half_the_grace_period() {
+    let mut lifecycle = lifecycle();
+    lifecycle.start_drain_delay(at(0));
+    lifecycle.extend_drain_delay(at(3));
+    assert_eq!(lifecycle.deadline(), Some(at(8)));
+    lifecycle.extend_drain_delay(at(29));
+    assert_eq!(lifecycle.deadline(), Some(at(30)));
+}
+
+#[test]
+fn drain_delay_lasts_while_agents_are_moving() {
+    let mut lifecycle = lifecycle();
+    lifecycle.start_drain_delay(at(0));
+    lifecycle.set_awaiting_agents(at(1), true);
+    assert_eq!(tick(&mut lifecycle, at(20)), []);
+    lifecycle.set_awaiting_agents(at(20), false);
+    assert_eq!(lifecycle.deadline(), Some(at(20)));
+}
+
+#[test]
+fn leaving_early_includes_the_skipped_step_and_drops_what_lingers() {
+    let mut lifecycle = lifecycle();
+    assert!(lifecycle.leave(at(0)).contains(&Step::Notify(ShutdownStep::CloseTunnels)));
+    assert_eq!(lifecycle.leave(at(0)), []);
+    assert_eq!(lifecycle.start_drain_delay(at(0)), []);
+    let deadline = lifecycle.deadline().unwrap();
+    assert_eq!(tick(&mut lifecycle, deadline), [Step::DropAll, Step::Done]);
+}
+
+#[test]
+fn single_server_waits_for_requests_but_not_for_idle_connections() {
+    let mut lifecycle = lifecycle();
+    lifecycle.start_single_drain(at(0));
+    assert_eq!(lifecycle.deadline(), None, "the control plane decides when the ports close");
+    assert_ne!(lifecycle.close_single_ports(at(1)), []);
+    let mut busy = Survey::default();
+    busy.add_request(Duration::from_secs(3));
+    assert_eq!(lifecycle.tick(at(2), || busy), []);
+    assert_eq!(tick(&mut lifecycle, at(3)), [Step::ReportIdle]);
+}
+
+#[test]
+fn clients_wait_for_the_first_report_of_readiness_but_operators_do_not() {
+    let mut lifecycle =
+        Lifecycle { readiness: Readiness::AwaitingRules(Vec::new()), ..lifecycle() };
+    let [conn] = conns();
+    let on = |port| AcceptedConnection { conn, port, peer: ADDRESS.ip(), is_udp_flow: false };
+    assert!(lifecycle.defer(on(Port::Proxy)));
+    assert!(!lifecycle.defer(on(Port::Admin)));
+    assert_eq!(lifecycle.set_ready(false).len(), 1);
+    assert!(!lifecycle.defer(on(Port::Proxy)));
+}

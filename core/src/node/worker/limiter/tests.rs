@@ -1,0 +1,97 @@
+use super::*;
+use crate::access::quotas::Quota;
+use crate::node::worker::test_kit::{ADDRESS, at, config, conns, io, sent_to_control_plane};
+
+fn limited(quota: Quota, most: u32, workers: u16) -> (Limiter, Io) {
+    let mut config = config();
+    config.workers = workers;
+    config.quotas.most.insert(quota, most);
+    let io = io(&config);
+    (Limiter::new(&io), io)
+}
+
+fn request(limiter: &mut Limiter, io: &Io, serial: u64) -> RateVerdict {
+    let [conn] = conns();
+    limiter.check_rates(io.now(), RateCheck::for_address(io, conn, serial, ADDRESS.ip()))
+}
+
+/// Sends requests until one is deferred. Returns its serial number and the receipt that it awaits.
+fn defer_request(limiter: &mut Limiter, io: &mut Io) -> (u64, RateReceipt) {
+    let is_deferred = |serial: &u64| matches!(request(limiter, io, *serial), RateVerdict::Deferred);
+    let serial = (0..100).find(is_deferred).unwrap();
+    limiter.report_rate_usage(io);
+    let Some(ToControlPlane::RateUsage(_, usage)) = sent_to_control_plane(io).pop() else {
+        panic!("the usage was not reported");
+    };
+    (serial, RateReceipt::local(usage.first().unwrap()))
+}
+
+#[test]
+fn requests_over_the_rate_are_refused_until_the_bucket_refills() {
+    let (mut limiter, mut io) = limited(Quota::AddressRequests, 2, 1);
+    assert!(matches!(request(&mut limiter, &io, 1), RateVerdict::Allowed(_)));
+    assert!(matches!(request(&mut limiter, &io, 2), RateVerdict::Allowed(_)));
+    assert!(matches!(request(&mut limiter, &io, 3), RateVerdict::Refused(..)));
+    io.clock.advance(at(1));
+    assert!(matches!(request(&mut limiter, &io, 4), RateVerdict::Allowed(_)));
+}
+
+#[test]
+fn request_beyond_a_workers_share_resumes_with_the_receipt() {
+    let (mut limiter, mut io) = limited(Quota::AddressRequests, 100, 2);
+    let (serial, receipt) = defer_request(&mut limiter, &mut io);
+    assert!(limiter.next_resumed(at(0), &receipt.key).is_none());
+    limiter.on_rate_receipt(at(0), &receipt);
+    let check = limiter.next_resumed(at(0), &receipt.key).unwrap();
+    assert_eq!(check.request().origin().1, serial);
+    assert_eq!(limiter.deadline(), None);
+}
+
+#[test]
+fn request_that_has_timed_out_does_not_resume() {
+    let (mut limiter, mut io) = limited(Quota::AddressRequests, 100, 2);
+    let (_, receipt) = defer_request(&mut limiter, &mut io);
+    let deadline = limiter.deadline().unwrap();
+    assert!(matches!(limiter.expire_wait(deadline), Some(Wait::RateLimit(..))));
+    limiter.on_rate_receipt(deadline, &receipt);
+    assert!(limiter.next_resumed(deadline, &receipt.key).is_none());
+}
+
+#[test]
+fn only_reserved_quota_is_released() {
+    let (mut limiter, mut io) = limited(Quota::AddressRequests, 1, 1);
+    let [counted, exempt] = conns();
+    limiter.reserve_quota(&mut io, counted, Vec::new(), None, None);
+    assert_eq!(limiter.deadline(), Some(at(0) + DECISION_TIMEOUT));
+    limiter.release_quota(&mut io, exempt, QuotaState::Uncounted);
+    limiter.release_quota(&mut io, counted, QuotaState::Pending);
+    assert!(matches!(
+        sent_to_control_plane(&mut io).as_slice(),
+        [ToControlPlane::Quota(QuotaRequest::Reserve { .. }), ToControlPlane::Quota(QuotaRequest::Release { conn, .. })]
+            if *conn == counted
+    ));
+    assert_eq!(limiter.deadline(), None);
+}
+
+#[test]
+fn flow_at_the_quota_of_its_address_replaces_only_an_idle_flow() {
+    let (mut limiter, mut io) =
+        limited(Quota::of_port(crate::interface::host::Port::Proxy).unwrap(), 1, 1);
+    let [first, second, third] = conns();
+    let endpoint = "game".parse().unwrap();
+    assert!(matches!(
+        limiter.admit_flow(&io, first, ADDRESS.ip(), &endpoint),
+        FlowAdmission::Admitted
+    ));
+    // A request after a reply proves that the client is real.
+    for event in [Event::Sent(1), Event::Received(BytesMut::new())] {
+        limiter.observe_flow(at(0), first, &event);
+    }
+    assert!(matches!(
+        limiter.admit_flow(&io, second, ADDRESS.ip(), &endpoint),
+        FlowAdmission::OverQuota(_)
+    ));
+    io.clock.advance(at(100));
+    let admission = limiter.admit_flow(&io, third, ADDRESS.ip(), &endpoint);
+    assert!(matches!(admission, FlowAdmission::Replaces(idle) if idle == first), "{admission:?}");
+}

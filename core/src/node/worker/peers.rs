@@ -1,0 +1,151 @@
+//! Opens and uses the links to other nodes, and passes their state to the router.
+
+use super::connections::Kind;
+use super::links::Dial;
+use super::reporter::Count;
+use super::router::Signal;
+use super::{Worker, tunnels};
+use crate::basics::id::{ConnId, InstanceId};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::interface::host::Action;
+use crate::interface::log_event::DisconnectReason;
+use crate::node::connections::tunnel::outbound::OutboundLink;
+use crate::node::message::{CallId, ToControlPlane};
+use crate::protocols::rpc::{Reset, StreamEvent};
+use crate::routing::Peers;
+
+impl Worker {
+    /// Applies a new peer list from the control plane, and closes links to nodes that are no longer
+    /// in it.
+    pub(super) fn update_peers(&mut self, peers: Arc<Peers>) {
+        let gone = self.links.on_new_peers(&peers);
+        let before = tunnels::node_count(self.router.peers());
+        let node_count = tunnels::node_count(&peers);
+        if self.router.peers().keys().any(|instance| !peers.contains_key(instance)) {
+            // A spliced shortcut cannot outlive the node that relays it.
+            self.conns.disconnect_agents(&self.io, |agent| {
+                agent.spliced_by().is_some_and(|by| !peers.contains_key(&by))
+            });
+        }
+        self.router.set_peers(peers);
+        if node_count != before {
+            for (_, conn) in self.tunnels.serving() {
+                tunnels::send_node_count(&self.io, &mut self.conns, conn, node_count);
+            }
+        }
+        for conn in gone {
+            let now = self.io.now();
+            self.conns.with_link(conn, |link| link.close(now, Reason::Closed));
+        }
+    }
+
+    /// Avoids a node whose link has failed or gone silent on some worker. If this worker has links
+    /// to the node that are up, it tests those instead.
+    pub(super) fn avoid_node(&mut self, instance: InstanceId) {
+        let now = self.io.now();
+        if !self.links.any(&self.conns, instance, OutboundLink::is_up) {
+            self.router.mark_link_failed(now, instance, &self.io.config.limits);
+        }
+        for conn in self.links.to(instance) {
+            self.conns.with_link(*conn, |link| link.probe_urgently(now));
+        }
+    }
+
+    /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
+    pub(super) fn send_over_link(
+        &mut self,
+        instance: InstanceId,
+        call: CallId,
+        event: StreamEvent,
+    ) {
+        let begins = matches!(event, StreamEvent::Request { .. });
+        let link = if begins {
+            let is_any_silent = self.router.has_silent_link(instance);
+            self.links
+                .with_capacity(&self.conns, instance, is_any_silent)
+                .or_else(|| self.dial_link(instance))
+        } else {
+            self.links.for_call(&mut self.conns, instance, call)
+        };
+        match link {
+            Some(conn) => {
+                let now = self.io.now();
+                self.conns.with_link(conn, |link| link.on_caller_event(now, call, event));
+            }
+            None if begins => {
+                let reset = Reset { reason: Reason::UpstreamLost, started: false };
+                self.send_to_caller(call, StreamEvent::Reset(reset));
+            }
+            // Drop the event: the link that carried this call has closed, and a reset is already on
+            // its way to the caller.
+            None => {}
+        }
+    }
+
+    /// Dials another node if it is a known peer.
+    pub(super) fn dial_peer(&mut self, instance: InstanceId) -> Option<Dial> {
+        let to = self.router.peers().get(&instance)?.addr;
+        self.reporter.count(Count::Dialed);
+        Some(self.links.dial(&mut self.io, to))
+    }
+
+    pub(super) fn on_link_up(&mut self, instance: InstanceId) {
+        self.router.on_signal(self.io.now(), Signal::LinkUp(instance));
+        self.reporter.count(Count::LinkOpened);
+        let event = self.links.log_up(instance, self.router.peers());
+        self.io.actions.extend(event.map(Action::Note));
+    }
+
+    /// Reports that the first link to a node has gone silent, or that the last one has recovered.
+    pub(super) fn on_link_silence_changed(&mut self, node: InstanceId) {
+        if let Some(is_silent) = self.update_silence(node) {
+            self.io.send_to_control_plane(ToControlPlane::LinkSilence { node, is_silent });
+        }
+    }
+
+    pub(super) fn on_link_down(
+        &mut self,
+        instance: InstanceId,
+        conn: ConnId,
+        why: Option<DisconnectReason>,
+    ) {
+        self.links.remove(instance, conn);
+        self.update_silence(instance);
+        let mut starts_backoff = false;
+        if why.is_some() {
+            self.reporter.count(Count::LinkLost);
+            starts_backoff =
+                self.router.mark_link_failed(self.io.now(), instance, &self.io.config.limits);
+        }
+        if starts_backoff {
+            self.io.send_to_control_plane(ToControlPlane::LinkLost(instance));
+        }
+        let event = self.links.log_down(instance, self.router.peers(), why, starts_backoff);
+        self.io.actions.extend(event.map(Action::Note));
+    }
+
+    fn dial_link(&mut self, instance: InstanceId) -> Option<ConnId> {
+        let Dial { conn, to, seed } = self.dial_peer(instance)?;
+        let now = self.io.now();
+        let config = Arc::clone(&self.io.config);
+        let mut link =
+            OutboundLink::new(now, instance, to, seed, config, Arc::clone(&self.io.snapshot));
+        link.enforces_objects = self.io.config.shares_objects();
+        if self.router.has_new_link_failure(now, &self.io.config.limits) {
+            link.mark_retry();
+        }
+        if let Some(full) = self.links.oldest(&self.conns, instance) {
+            link.mark_overflow(full);
+        }
+        self.conns.insert(conn, Kind::Outbound(Box::new(link)));
+        self.links.add(instance, conn);
+        Some(conn)
+    }
+
+    /// Records whether a link to `node` is silent, and returns that fact if it is new.
+    fn update_silence(&mut self, node: InstanceId) -> Option<bool> {
+        let is_silent = self.links.any(&self.conns, node, OutboundLink::is_silent);
+        self.router.set_link_silent(node, is_silent).then_some(is_silent)
+    }
+}

@@ -1,0 +1,404 @@
+//! The part of a worker that chooses the target of each call.
+//!
+//! The router owns the routes and every signal about their targets. [`usability`] combines the
+//! signals into one answer for each target, and is where a new signal goes. [`Router::choose`] uses
+//! that answer for ordinary calls, for resumptions and in the search for a UDP session.
+
+mod health;
+mod nodes;
+mod outcome;
+mod pings;
+mod selection;
+#[cfg(test)]
+mod tests;
+mod udp_sessions;
+mod usability;
+
+pub(super) use pings::PingEvent;
+
+use crate::basics::id::{ConnId, InstanceId};
+use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::seed::Rng;
+use crate::basics::time::Instant;
+use crate::node::message::{CallId, PendingCall};
+use crate::protocols::rpc::{Reset, StreamEvent};
+use crate::routing::{
+    EjectionChange, FailedAttempt, HEADER, LoadTag, Loads, NodeDistances, Peers, Protocol,
+    RouteKey, Routes, Target,
+};
+use health::{Health, WatchedChoice};
+use nodes::Nodes;
+use pings::{Ping, Pings};
+use selection::Selection;
+use udp_sessions::{Addresses, ReturningClients, Search};
+use usability::Signals;
+
+/// The routes of a worker, and what the worker knows about their targets.
+#[derive(Debug)]
+pub(super) struct Router {
+    routes: Arc<Routes>,
+    nodes: Nodes,
+    loads: Loads,
+    health: Health,
+    pings: Pings,
+    returning_clients: ReturningClients,
+}
+
+/// The origin and the history of a call that needs a target.
+#[derive(Default, Debug)]
+pub(super) struct Attempt {
+    /// Whether another node has forwarded the call, which may then use only local tunnels.
+    pub(super) is_forwarded: bool,
+    /// Whether the call has already waited for the control plane's routes.
+    pub(super) has_waited: bool,
+    /// Whether the call resumes a TCP connection.
+    pub(super) is_resumption: bool,
+    /// The number of times that an upstream has refused the call.
+    pub(super) refusals: u8,
+    /// The targets that would refuse the call again.
+    pub(super) refused_at: Vec<FailedAttempt>,
+    /// If the previous attempt was lost on a shortcut, the node that the shortcut bypassed.
+    pub(super) lost_shortcut_to: Option<InstanceId>,
+}
+
+/// The result of [`Router::choose`].
+#[derive(Debug)]
+pub(super) struct Decision {
+    pub(super) verdict: Verdict,
+    /// Whether the call's refusals came from a search for a UDP session, and count no longer.
+    pub(super) forgets_refusals: bool,
+    /// The pings to send to the targets that the call would otherwise have probed.
+    pub(super) pings: Vec<PingEvent>,
+}
+
+/// What the worker does with a call.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// Send the call, and pass the placement to [`Router::begin_attempt`].
+    Send(Placement),
+    /// Ask the control plane, which learns of new upstreams first. That makes an agent reachable
+    /// from every worker as soon as it is online.
+    Wait,
+    /// Fail the call, because it has no upstream.
+    NoUpstream,
+    /// Fail the call, because its endpoint serves the other of the two protocols, HTTP and TCP.
+    WrongProtocol,
+}
+
+/// The target of an attempt.
+#[derive(Debug)]
+pub(super) struct Placement {
+    pub(super) target: Target,
+    /// The node that was chosen, if the target is a shortcut that bypasses that node.
+    pub(super) bypassed_node: Option<InstanceId>,
+    pub(super) load_tag: LoadTag,
+    /// Whether the call counts toward the offer of a shortcut to the node that forwarded it.
+    pub(super) may_cause_shortcut: bool,
+    watched: Option<WatchedChoice>,
+}
+
+/// Something that a worker has learned about a target.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Signal {
+    /// The tunnel may be dead.
+    Suspected(Target),
+    /// The suspected tunnel has responded or closed.
+    Trusted(Target),
+    /// The tunnel is full, or its agent cannot reach its service.
+    Refusing(Target),
+    /// A link to the node is up.
+    LinkUp(InstanceId),
+    /// The node has announced on its link that it accepts no new calls.
+    Draining(InstanceId),
+}
+
+impl Router {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            routes: Arc::default(),
+            nodes: Nodes::default(),
+            loads: Loads::new(),
+            health: Health::default(),
+            pings: Pings::default(),
+            returning_clients: ReturningClients::new(now),
+        }
+    }
+
+    /// Chooses the target of a call's next attempt, and adds the headers that the target needs.
+    /// `link_rtt` returns the round-trip time that the link to a node has measured.
+    #[inline]
+    pub(super) fn choose(
+        &mut self,
+        now: Instant,
+        pending: &mut PendingCall,
+        mut attempt: Attempt,
+        link_rtt: impl Fn(InstanceId) -> Option<Duration>,
+        rng: &mut Rng,
+    ) -> Decision {
+        self.loads.expire(now);
+        let Attempt { is_forwarded, has_waited, .. } = attempt;
+        let agents = self.routes.availability(&pending.endpoint);
+        let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, agents };
+        let selection = Selection { routes: &self.routes, signals };
+        if attempt.is_resumption {
+            // The call gets no endpoint header, so that a node that cannot resume rejects it.
+            let target = selection.resumption(&pending.endpoint, &attempt.refused_at, rng);
+            return Decision::for_session(&pending.endpoint, target);
+        }
+        let mut decision = Decision::new(Verdict::Wait);
+        if pending.endpoint.protocol == Protocol::Udp {
+            let upstreams = self.routes.upstreams(&pending.endpoint);
+            match self.returning_clients.search(pending, &attempt.refused_at, upstreams, &signals) {
+                Search::Unnecessary => {}
+                Search::Ask(target) => {
+                    if let Some(target) = target {
+                        add_endpoint_header(pending, target);
+                    }
+                    return Decision::for_session(&pending.endpoint, target);
+                }
+                Search::Exhausted => {
+                    // No agent has a session, which is no reason to avoid any of them.
+                    attempt.refused_at.clear();
+                    pending.tried = None;
+                    decision.forgets_refusals = true;
+                }
+            }
+        }
+        if let Some(node) = attempt.lost_shortcut_to
+            && !selection.reroute_lost_call(node, pending, has_waited)
+        {
+            return decision;
+        }
+        let ranking = self.health.rank(pending, &self.routes, &signals);
+        for target in ranking.targets_to_ping() {
+            decision.pings.push(self.pings.start(now, pending, *target));
+        }
+        if let Some(choice) = selection.balance(pending, attempt, &ranking, link_rtt, rng) {
+            let placement = selection.place(&pending.endpoint, &choice, &ranking, rng);
+            add_endpoint_header(pending, placement.target);
+            decision.verdict = Verdict::Send(placement);
+        } else if has_waited {
+            let is_mistaken = !is_forwarded && self.has_wrong_protocol(pending);
+            decision.verdict =
+                if is_mistaken { Verdict::WrongProtocol } else { Verdict::NoUpstream };
+        }
+        decision
+    }
+
+    /// Counts an attempt as load on its target, and watches its result if there was a choice.
+    #[inline]
+    pub(super) fn begin_attempt(&mut self, now: Instant, call: CallId, placement: Placement) {
+        let Placement { target, bypassed_node, load_tag, watched, .. } = placement;
+        self.loads.begin_for(target, bypassed_node, load_tag);
+        if let Some(choice) = watched {
+            self.health.watch_attempt(now, call, choice, bypassed_node.map(|_| target));
+        }
+    }
+
+    /// Counts a call as a session instead of a request.
+    pub(super) fn begin_session(&mut self, target: Target, tag: LoadTag) {
+        self.loads.begin_session(target, tag);
+    }
+
+    /// Stops counting a request or a session as load on its target.
+    #[inline]
+    pub(super) fn release(&mut self, target: Target, tag: LoadTag) {
+        self.loads.release(target, tag);
+    }
+
+    /// Observes a stream event from the caller of `call`.
+    #[inline]
+    pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
+        self.health.observe_caller(now, call, event);
+    }
+
+    /// Observes a stream event from the callee of `call`.
+    #[inline]
+    pub(super) fn observe_callee(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
+        self.health.observe_callee(now, call, event);
+    }
+
+    /// Handles a stream event from the target of a [ping](Self::is_ping). If the event ends the
+    /// ping, returns the reset for its target.
+    pub(super) fn on_ping_event(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        event: &StreamEvent,
+    ) -> Option<PingEvent> {
+        let (ping, has_responded) = self.pings.on_event(call, event)?;
+        Some(self.finish_ping(now, &ping, has_responded))
+    }
+
+    /// Ends a ping that has timed out, and returns the reset for its target.
+    pub(super) fn expire_ping(&mut self, now: Instant) -> Option<PingEvent> {
+        let ping = self.pings.expire(now)?;
+        Some(self.finish_ping(now, &ping, false))
+    }
+
+    /// Returns the next change of an ejection, which the control plane must learn of.
+    pub(super) fn poll_ejection(&mut self) -> Option<EjectionChange> {
+        self.health.poll()
+    }
+
+    pub(super) fn set_routes(&mut self, routes: Arc<Routes>) {
+        self.routes = routes;
+    }
+
+    pub(super) fn set_peers(&mut self, peers: Arc<Peers>) {
+        self.nodes.set_peers(peers);
+    }
+
+    pub(super) fn set_node_distances(&mut self, distances: Arc<NodeDistances>) {
+        self.nodes.set_distances(distances);
+    }
+
+    pub(super) fn on_signal(&mut self, now: Instant, signal: Signal) {
+        match signal {
+            Signal::Suspected(target) => self.loads.suspect(target),
+            Signal::Trusted(target) => self.loads.trust(target),
+            Signal::Refusing(target) => self.loads.avoid(now, target),
+            Signal::LinkUp(node) => self.nodes.mark_up(node, now),
+            Signal::Draining(node) => self.nodes.mark_draining(node),
+        }
+    }
+
+    /// Records that large bodies congest a target. Returns whether the other workers need to know.
+    pub(super) fn mark_busy(&mut self, now: Instant, target: Target) -> bool {
+        self.loads.mark_busy(now, target)
+    }
+
+    /// Avoids a node whose link has failed. Returns whether a new backoff period starts.
+    pub(super) fn mark_link_failed(
+        &mut self,
+        now: Instant,
+        node: InstanceId,
+        limits: &Limits,
+    ) -> bool {
+        self.nodes.start_backoff(node, now, limits)
+    }
+
+    /// Records whether a link to a node is silent. Returns whether that is a change.
+    pub(super) fn set_link_silent(&mut self, node: InstanceId, is_silent: bool) -> bool {
+        self.nodes.set_silent(node, is_silent)
+    }
+
+    pub(super) fn on_flow_opened(&mut self, now: Instant, conn: ConnId, addresses: Addresses) {
+        self.returning_clients.on_flow_opened(now, conn, addresses);
+    }
+
+    pub(super) fn on_flow_closed(&mut self, now: Instant, conn: ConnId, was_assured: bool) {
+        self.returning_clients.on_flow_closed(now, conn, was_assured);
+    }
+
+    pub(super) const fn is_ping(call: CallId) -> bool {
+        Pings::is_ping(call)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.pings.deadline()
+    }
+
+    pub(super) fn routes(&self) -> &Routes {
+        &self.routes
+    }
+
+    pub(super) fn peers(&self) -> &Peers {
+        self.nodes.peers()
+    }
+
+    /// Returns whether any node has a tunnel for `endpoint`.
+    pub(super) fn is_online(&self, endpoint: &RouteKey) -> bool {
+        !self.routes.upstreams(endpoint).is_empty()
+    }
+
+    /// Returns the number of tunnels that this node holds for `endpoint`.
+    pub(super) fn local_tunnel_count(&self, endpoint: &RouteKey) -> usize {
+        let upstreams = self.routes.upstreams(endpoint).iter();
+        upstreams.filter(|upstream| !upstream.place.is_remote()).count()
+    }
+
+    /// Returns `true` if nothing suggests that a connection to `node` for `endpoint` would fail.
+    pub(super) fn can_dial(&self, now: Instant, node: InstanceId, endpoint: &RouteKey) -> bool {
+        let agents = self.routes.availability(endpoint);
+        let signals =
+            Signals { now, is_forwarded: false, nodes: &self.nodes, loads: &self.loads, agents };
+        signals.has_healthy_path(Target::Node(node))
+    }
+
+    pub(super) fn has_silent_link(&self, node: InstanceId) -> bool {
+        self.nodes.is_silent(node)
+    }
+
+    /// Returns whether a link has just failed for the first time.
+    pub(super) fn has_new_link_failure(&self, now: Instant, limits: &Limits) -> bool {
+        self.nodes.has_new_failure(now, limits)
+    }
+
+    /// Iterates over the nodes that are avoided because their link has failed.
+    pub(super) fn avoided_nodes(&self, now: Instant) -> impl Iterator<Item = InstanceId> {
+        self.nodes.avoided(now)
+    }
+
+    /// Returns the number of calls in flight to local tunnels and to other nodes, in that order.
+    pub(super) fn calls_by_kind(&self) -> (u64, u64) {
+        self.loads.totals()
+    }
+
+    pub(super) fn calls(&self) -> u64 {
+        self.loads.total()
+    }
+
+    /// Returns `true` if the router still watches an attempt although no call is in flight.
+    pub(super) fn has_leaked_attempt(&self) -> bool {
+        !self.health.is_idle() && self.loads.total() == 0
+    }
+
+    fn finish_ping(&mut self, now: Instant, ping: &Ping, has_responded: bool) -> PingEvent {
+        self.health.record_ping(now, &ping.endpoint, ping.target, has_responded);
+        // The target ignores the reset if the call has already ended.
+        let reset = Reset { reason: Reason::Canceled, started: true };
+        PingEvent { target: ping.target, call: ping.call, event: StreamEvent::Reset(reset) }
+    }
+
+    /// Returns whether a client's first attempt names an endpoint that serves another protocol.
+    fn has_wrong_protocol(&self, pending: &PendingCall) -> bool {
+        let PendingCall { endpoint, tried, .. } = pending;
+        let is_served = |key: &RouteKey| key.protocol != Protocol::Udp && self.is_online(key);
+        // The target of a CONNECT request can also be the host name of an HTTP endpoint.
+        let host = Some(endpoint.id.as_str()).filter(|_| endpoint.protocol == Protocol::Tcp);
+        let by_host = || host?.split_once('.')?.0.parse().ok().map(RouteKey::http);
+        tried.is_none()
+            && endpoint.protocol != Protocol::Udp
+            && !is_served(endpoint)
+            && RouteKey::for_all_protocols(&endpoint.id).iter().chain(&by_host()).any(is_served)
+    }
+}
+
+impl Decision {
+    const fn new(verdict: Verdict) -> Self {
+        Self { verdict, forgets_refusals: false, pings: Vec::new() }
+    }
+
+    /// Creates the decision for a call that looks for an existing session. Such a call never waits
+    /// for routes, and its result says nothing about a service.
+    fn for_session(endpoint: &RouteKey, target: Option<Target>) -> Self {
+        let Some(target) = target else { return Self::new(Verdict::NoUpstream) };
+        Self::new(Verdict::Send(Placement {
+            target,
+            bypassed_node: None,
+            load_tag: LoadTag::new(endpoint, target, None),
+            may_cause_shortcut: false,
+            watched: None,
+        }))
+    }
+}
+
+/// Names the call's endpoint for the target, if the target is another node.
+fn add_endpoint_header(pending: &mut PendingCall, target: Target) {
+    if target.is_remote() {
+        pending.head.fields.push(HEADER.as_bytes(), pending.endpoint.encode().as_str().as_bytes());
+    }
+}

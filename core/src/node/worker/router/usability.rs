@@ -1,0 +1,85 @@
+//! Answers how usable a target is. Every choice of a target starts from this answer.
+//!
+//! To add a routing signal, store it in the router, and apply it in [`Signals::usability`]. If the
+//! signal affects more than [`Usability::path`], [`Signals::are_all_responsive`] needs it too.
+
+use super::nodes::Nodes;
+use crate::basics::time::Instant;
+use crate::routing::{EndpointAvailability, Loads, PeerHealth, Target, Upstream};
+
+/// What is known about the way to the services behind one target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Usability {
+    /// The health of the link or tunnel, or `None` if the call must not use the target.
+    pub(super) path: Option<PeerHealth>,
+    /// Whether the link to the target, or all its available tunnels, have stopped responding.
+    pub(super) is_silent: bool,
+    /// The number of tunnels whose agent is not paused and passes its health check.
+    pub(super) available_tunnels: u32,
+    /// The number of available tunnels that respond.
+    pub(super) responsive_tunnels: u32,
+}
+
+impl Usability {
+    /// Returns `true` if nothing suggests that the link or tunnel is broken.
+    pub(super) fn has_healthy_path(self) -> bool {
+        self.path == Some(PeerHealth::Alive)
+    }
+
+    /// Returns `true` if a response from an agent is to be expected.
+    pub(super) fn reaches_agent(self) -> bool {
+        self.has_healthy_path() && !self.is_silent
+    }
+
+    /// Returns `true` if an agent is also expected to pass the call to its service.
+    pub(super) fn reaches_service(self) -> bool {
+        self.reaches_agent() && self.available_tunnels > 0
+    }
+}
+
+/// The signals about the targets of one call.
+#[derive(Clone, Copy)]
+pub(super) struct Signals<'a> {
+    pub(super) now: Instant,
+    /// Whether another node has forwarded the call, which is never forwarded again.
+    pub(super) is_forwarded: bool,
+    pub(super) nodes: &'a Nodes,
+    pub(super) loads: &'a Loads,
+    /// What the agents of the call's endpoint have reported.
+    pub(super) agents: EndpointAvailability<'a>,
+}
+
+impl Signals<'_> {
+    #[inline]
+    pub(super) fn usability(&self, upstream: Upstream) -> Usability {
+        let target = upstream.place;
+        let node_health =
+            |node| if self.is_forwarded { None } else { self.nodes.peer_health(node, self.now) };
+        let has_silent_link = matches!(target, Target::Node(node) if self.nodes.is_silent(node));
+        Usability {
+            path: self.loads.path_health(target, node_health),
+            is_silent: has_silent_link || self.agents.is_silent(target),
+            available_tunnels: self.agents.available_tunnels(upstream),
+            responsive_tunnels: if has_silent_link {
+                0
+            } else {
+                self.agents.responsive_tunnels(upstream)
+            },
+        }
+    }
+
+    /// Returns `true` if no target is silent or has an unavailable tunnel, so that ranking the
+    /// targets is unnecessary.
+    pub(super) fn are_all_responsive(&self) -> bool {
+        self.agents.is_fully_responsive() && !self.nodes.is_any_silent()
+    }
+
+    /// Returns [`Usability::path`], which does not depend on the number of a target's tunnels.
+    pub(super) fn path(&self, target: Target) -> Option<PeerHealth> {
+        self.usability(Upstream { place: target, weight: 1 }).path
+    }
+
+    pub(super) fn has_healthy_path(&self, target: Target) -> bool {
+        self.usability(Upstream { place: target, weight: 1 }).has_healthy_path()
+    }
+}

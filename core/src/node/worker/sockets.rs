@@ -1,0 +1,341 @@
+//! Accepts, polls and removes a worker's connections, within its limits.
+
+use super::Worker;
+use super::connections::{Kind, QuotaState};
+use super::lifecycle::AcceptedConnection;
+use super::limiter::{Eviction, FlowAdmission, Wait};
+use super::reporter::Count;
+use crate::access::quotas::{Limit, LimitExceeded};
+use crate::basics::id::ConnId;
+use crate::basics::memory::BufferOwner;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+use crate::interface::host::{self, Action, ConnectionInfo, Event, Fault, Port};
+use crate::interface::log_event::LogEvent;
+use crate::interface::resource_limit::ResourceLimit;
+use crate::node::connections::admin::AdminConnection;
+use crate::node::connections::admit::{self, Admission, OVERFLOW_CONNECTIONS};
+use crate::node::connections::check::Decision;
+use crate::node::connections::client::{Client, http1::Http1Connection, tcp::TcpConnection};
+use crate::node::connections::connection::Role;
+use crate::node::connections::tunnel::agent::AgentConnection;
+use crate::node::connections::tunnel::inbound::InboundLink;
+use crate::node::message::CallId;
+use crate::protocols::http1::server::Request;
+use crate::routing::EndpointId;
+
+impl Worker {
+    pub(super) fn accept(&mut self, conn: ConnId, port: Port, peer: SocketAddr) {
+        let accepting = self.next_connection_info.take().filter(|(id, _)| *id == conn);
+        let info = accepting.map(|(_, info)| *info).unwrap_or_default();
+        let beyond = if port == Port::Admin { OVERFLOW_CONNECTIONS / 2 } else { 0 };
+        self.evict_connections(self.io.config.limits.connections.saturating_add(beyond));
+        let limits = &self.io.config.limits;
+        let verdict = admit::check_connection_limit(
+            self.conns.len(),
+            self.conns.caller_count(),
+            port,
+            limits,
+        );
+        if verdict != Ok(false) && port != Port::Admin {
+            self.report_limit(ResourceLimit::Connections, None);
+        }
+        let full = match verdict {
+            Ok(full) => full,
+            Err(reason) => {
+                self.reporter.count(Count::Dropped(port));
+                self.log(LogEvent::Refused { port, peer, reason, suppressed: 0 });
+                return self.io.actions.push_back(Action::Close(conn));
+            }
+        };
+        self.accepted_count += 1;
+        self.reporter.count(Count::Accepted(port));
+        let admission = Admission::new(full, &self.io.config, &self.io.snapshot);
+        let kind = self.new_connection(conn, port, peer, &info, admission);
+        self.conns.insert(conn, kind);
+        self.conns.update_role_counts(conn);
+        self.sync_drain_step(conn);
+        let udp_endpoint = info.endpoint.filter(|_| info.is_udp);
+        if let Some(endpoint) = &udp_endpoint {
+            self.router.on_flow_opened(self.io.now(), conn, (peer, info.local));
+            self.admit_udp_flow(conn, peer.ip(), endpoint);
+        }
+        let is_udp_flow = udp_endpoint.is_some();
+        self.admit_connection(AcceptedConnection { conn, port, peer: peer.ip(), is_udp_flow });
+    }
+
+    /// Records the node's readiness, and starts the connections that have waited for it.
+    pub(super) fn set_ready(&mut self, is_ready: bool) {
+        let waiting = self.lifecycle.set_ready(is_ready);
+        self.conns.for_each(&self.io, |entry, _| {
+            if let Kind::Admin(admin) = &mut entry.kind {
+                admin.set_ready(is_ready);
+            }
+        });
+        for accepted in waiting {
+            if let Some(entry) = self.conns.get_mut(accepted.conn) {
+                entry.quota_state = QuotaState::Uncounted;
+                self.admit_connection(accepted);
+            }
+        }
+    }
+
+    /// Continues or refuses a new connection or tunnel.
+    pub(super) fn handle_reservation(&mut self, conn: ConnId, result: Result<(), LimitExceeded>) {
+        self.limiter.finish_wait(Wait::Quota(conn));
+        let Some(entry) = self.conns.get_mut(conn) else { return };
+        let is_new = entry.quota_state == QuotaState::Pending;
+        entry.quota_state = QuotaState::Counted;
+        let allowed = result.as_ref().copied().map_err(LimitExceeded::limit);
+        if !is_new {
+            self.conns.deliver_decision(&self.io, conn, &Decision::Quota(0, allowed));
+        } else if allowed.is_err()
+            && let Some(admission) = entry.connection_mut().admission()
+        {
+            admission.mark_over_quota();
+        }
+        self.conns.mark_dirty(conn);
+        if let Err(exceeded) = result {
+            self.reporter.report_quota(&mut self.io, exceeded.limit(), exceeded.endpoint(), || {
+                exceeded.format_owner()
+            });
+            if is_new
+                && let LimitExceeded::Node { excess, .. } = exceeded
+                && usize::try_from(excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)
+                && let Some(role) = self.conns.role(conn)
+            {
+                // The address is so far over its quota that answering every connection would cost
+                // too much.
+                self.reporter.count(Count::DroppedOverQuota(role));
+                self.remove_connection(conn);
+            }
+        }
+        if is_new {
+            self.start_connection(conn);
+        }
+    }
+
+    /// Refuses whatever has waited too long. A quota or rate limit is a guard, so a missing answer
+    /// never admits anything.
+    pub(super) fn expire_waits(&mut self, now: Instant) {
+        while let Some(wait) = self.limiter.expire_wait(now) {
+            self.report_limit(ResourceLimit::ControlPlaneWait, None);
+            match wait {
+                Wait::Quota(conn) => self.remove_connection(conn),
+                Wait::RateLimit(conn, serial) => {
+                    self.conns.deliver_decision(&self.io, conn, &Decision::TimedOut(serial));
+                }
+                Wait::Upstream(call) => _ = self.notify_routed(call, None),
+            }
+        }
+    }
+
+    /// Converts an HTTP/1 connection whose client has requested a TCP endpoint.
+    pub(super) fn connect_tcp(&mut self, conn: ConnId, request: Request) {
+        self.conns.convert_http1(conn, |client| Kind::Tcp(Box::new(client.into_tcp(request))));
+        self.start_connection(conn);
+    }
+
+    pub(super) fn on_socket_event(&mut self, conn: ConnId, event: Event) {
+        if let Some(Kind::Http1(client)) = self.conns.kind_mut(conn)
+            && client.detect_http2_preface(&event)
+        {
+            let seed = self.io.seed.fork_at("http2", conn.number());
+            self.conns.convert_http1(conn, |client| Kind::Http2(Box::new(client.into_http2(seed))));
+        }
+        let limit_reached = self.conns.peer_query_count() >= self.io.config.limits.consults;
+        let Some(entry) = self.conns.get_mut(conn) else { return };
+        self.reporter.count_io(entry.connection().role(), &event);
+        if let Kind::Inbound(link) = &mut entry.kind {
+            link.set_query_limit_reached(limit_reached);
+        }
+        let now = self.io.now();
+        entry.last_io = now;
+        if matches!(entry.kind, Kind::Tcp(_)) {
+            self.limiter.observe_flow(now, conn, &event);
+        }
+        entry.refreshed_connection(&self.io).on_socket_event(now, event);
+        if entry.counted_role != Some(entry.connection().role()) {
+            self.conns.update_role_counts(conn);
+        }
+        self.conns.mark_dirty(conn);
+    }
+
+    /// Polls a connection and performs all its actions.
+    pub(super) fn poll_connection(&mut self, conn: ConnId) {
+        while let Some(entry) = self.conns.get_mut(conn)
+            && let Some(action) = entry.connection_mut().poll()
+        {
+            self.perform_action(conn, action);
+        }
+        if self.conns.sync_interest(&mut self.io, conn) {
+            self.limiter.on_buffers_changed(self.io.now(), conn);
+        }
+    }
+
+    /// Notifies a new connection of the current shutdown step, if any.
+    pub(super) fn sync_drain_step(&mut self, conn: ConnId) {
+        if let Some(step) = self.lifecycle.current_step()
+            && let Some(entry) = self.conns.get_mut(conn)
+        {
+            entry.last_io = self.io.now();
+            self.lifecycle.notify(entry, self.io.now(), step);
+        }
+    }
+
+    /// Resets the calls whose buffers the memory budget cannot hold.
+    pub(super) fn enforce_memory_budget(&mut self) {
+        for (conn, owner) in self.limiter.measure_memory(&self.io, &mut self.conns) {
+            let endpoint = self.endpoint_of_buffer(conn, owner);
+            self.report_limit(ResourceLimit::Memory, endpoint.as_ref());
+            self.conns.with_connection(&self.io, conn, |connection, now| {
+                connection.shed_buffer(now, owner);
+            });
+        }
+    }
+
+    /// Drops a connection. Its aborted calls are counted and logged like any others.
+    pub(super) fn remove_connection(&mut self, conn: ConnId) {
+        let Some(mut entry) = self.conns.remove(conn) else { return };
+        let role = entry.connection().role();
+        host::close(conn, entry.connection().was_truncated(), &mut self.io.actions);
+        self.tunnels.remove_connection(conn);
+        if self.limiter.has_flows() {
+            self.forget_udp_flow(conn);
+        }
+        self.authorizer.remove_connection(conn);
+        self.limiter.release_quota(&mut self.io, conn, entry.quota_state);
+        if let Kind::Outbound(link) = &entry.kind {
+            self.links.remove(link.instance_id(), conn);
+        }
+        if matches!(role, Role::OutboundLink | Role::Splice) {
+            self.links.release(conn);
+        }
+        self.shortcuts.remove_splice(conn);
+        self.reporter.count(Count::Closed(role));
+        for action in entry.connection_mut().abort_calls(self.io.now()) {
+            self.report_last_action(role, action);
+        }
+    }
+
+    /// Creates the state machine for a connection on `port`.
+    fn new_connection(
+        &mut self,
+        conn: ConnId,
+        port: Port,
+        peer: SocketAddr,
+        info: &ConnectionInfo,
+        admission: Admission,
+    ) -> Kind {
+        let now = self.io.now();
+        let me = (self.io.id, conn);
+        match port {
+            Port::Proxy | Port::Redirect => {
+                let mut client = Client::new(now, me, peer, self.rng.next_u64(), admission);
+                if port == Port::Redirect {
+                    client.redirect_port = Some(self.io.config.https_port.unwrap_or(443));
+                }
+                client.local_addr = info.local.or(self.io.config.proxy_address);
+                match info.endpoint.clone() {
+                    Some(endpoint) => {
+                        Kind::Tcp(Box::new(TcpConnection::direct(client, endpoint, info)))
+                    }
+                    None => Kind::Http1(Box::new(Http1Connection::new(client))),
+                }
+            }
+            Port::Upstream => {
+                let seed = self.io.seed.fork_at("upstream", self.accepted_count);
+                Kind::Agent(Box::new(AgentConnection::new(now, peer, seed, admission)))
+            }
+            Port::Admin => {
+                let admin = AdminConnection::new(
+                    now,
+                    self.lifecycle.is_ready(),
+                    admission,
+                    self.io.config.renderer,
+                );
+                Kind::Admin(Box::new(admin))
+            }
+            Port::Gossip => {
+                let seed = self.io.seed.fork_at("relay", self.accepted_count);
+                Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission)))
+            }
+        }
+    }
+
+    /// Checks the quota of an accepted connection and starts it, unless it must wait for the rules.
+    fn admit_connection(&mut self, accepted: AcceptedConnection) {
+        let AcceptedConnection { conn, port, peer, is_udp_flow } = accepted;
+        let Some(entry) = self.conns.get_mut(conn) else { return };
+        if self.lifecycle.defer(accepted) {
+            entry.quota_state = QuotaState::Pending;
+        } else if !is_udp_flow && let Some(claim) = self.io.config.connection_claim(port, peer) {
+            entry.quota_state = QuotaState::Pending;
+            self.limiter.reserve_quota(&mut self.io, conn, vec![claim], None, None);
+        }
+        self.start_connection(conn);
+    }
+
+    /// Starts a new connection, unless it is waiting for its quota check.
+    fn start_connection(&mut self, conn: ConnId) {
+        if let Some(entry) = self.conns.get_mut(conn)
+            && entry.quota_state != QuotaState::Pending
+        {
+            entry.refreshed_connection(&self.io).start(self.io.now());
+        }
+        self.conns.mark_dirty(conn);
+    }
+
+    /// Evicts connections until fewer than `most` remain, as far as that is possible.
+    fn evict_connections(&mut self, most: usize) {
+        let now = self.io.now();
+        while let Some(eviction) = self.limiter.next_eviction(now, &self.conns, most) {
+            match eviction {
+                Eviction::Flow(conn) => self.evict_udp_flow(conn),
+                Eviction::Connection(conn) => {
+                    if let Some(entry) = self.conns.get_mut(conn) {
+                        entry.connection_mut().evict(now);
+                    }
+                    self.poll_connection(conn);
+                }
+            }
+            self.report_limit(ResourceLimit::Evictions, None);
+        }
+    }
+
+    fn admit_udp_flow(&mut self, conn: ConnId, peer: IpAddr, endpoint: &EndpointId) {
+        match self.limiter.admit_flow(&self.io, conn, peer, endpoint) {
+            FlowAdmission::Admitted => {}
+            FlowAdmission::Replaces(idle) => self.evict_udp_flow(idle),
+            FlowAdmission::OverQuota(claim) => {
+                let entry = self.conns.get_mut(conn);
+                if let Some(admission) = entry.and_then(|entry| entry.connection_mut().admission())
+                {
+                    admission.mark_over_quota();
+                }
+                let limit = Limit::Node(claim.quota);
+                self.reporter
+                    .report_quota(&mut self.io, limit, Some(endpoint), || claim.owner.text());
+            }
+        }
+    }
+
+    /// Ends a flow at once, as the driver does when its own table is full.
+    fn evict_udp_flow(&mut self, conn: ConnId) {
+        self.forget_udp_flow(conn);
+        self.on_socket_event(conn, Event::Lost(Fault::Reset));
+        self.poll_connection(conn);
+    }
+
+    /// Stops tracking a connection, if it is a flow.
+    fn forget_udp_flow(&mut self, conn: ConnId) {
+        let was_assured = self.limiter.remove_flow(conn);
+        self.router.on_flow_closed(self.io.now(), conn, was_assured);
+    }
+
+    fn endpoint_of_buffer(&self, conn: ConnId, owner: BufferOwner) -> Option<EndpointId> {
+        let BufferOwner::Call(serial) = owner else { return None };
+        let call = self.conns.call(CallId { worker: self.io.id, conn, serial })?;
+        Some(call.stats.endpoint.as_ref()?.id.clone())
+    }
+}

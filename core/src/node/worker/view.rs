@@ -1,0 +1,134 @@
+//! Answers the status queries' questions from a worker's parts.
+
+use super::authorizer::Authorizer;
+use super::connections::Connections;
+use super::io::Io;
+use super::links::Links;
+use super::reporter::Reporter;
+use super::router::Router;
+use super::shortcuts::Shortcuts;
+use super::tunnels::Tunnels;
+use crate::access::auth::{Revocation, Revoked, TokenName};
+use crate::basics::id::{InstanceId, WorkerId};
+use crate::basics::prelude::*;
+use crate::basics::varint::to_u64;
+use crate::interface::host::Port;
+use crate::interface::limit_hits::LimitHits;
+use crate::node::api::cluster_query::WorkerView;
+use crate::node::connections::tunnel::agent::AgentConnection;
+use crate::node::model::counters::{Counters, LinkState};
+use crate::node::model::status::entries::TunnelEntry;
+use crate::node::model::status::report::WorkerData;
+use crate::node::model::status::{Paging, Query, ShortcutKind};
+use crate::routing::{EndpointId, RouteKey, TenantFilter};
+
+/// Read-only access to the parts that status queries cover.
+pub(super) struct View<'a> {
+    pub(super) io: &'a Io,
+    pub(super) conns: &'a Connections,
+    pub(super) router: &'a Router,
+    pub(super) links: &'a Links,
+    pub(super) tunnels: &'a Tunnels,
+    pub(super) shortcuts: &'a Shortcuts,
+    pub(super) authorizer: &'a Authorizer,
+    pub(super) reporter: &'a Reporter,
+}
+
+impl WorkerView for View<'_> {
+    fn status_part(&self, query: &Query, tenant: TenantFilter<'_>) -> (WorkerId, WorkerData) {
+        let part = match query {
+            Query::Metrics => WorkerData::Counters(Box::new(self.counters())),
+            Query::Nodes(_) => WorkerData::Links(self.link_states()),
+            Query::Tunnels(paging) => self.tunnel_rows(paging, tenant),
+            Query::Revoke(revocation) => {
+                WorkerData::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
+            }
+            Query::Endpoints(_) | Query::Endpoint(_) | Query::Gossip | Query::Revocations(_) => {
+                WorkerData::Nothing
+            }
+        };
+        (self.io.id, part)
+    }
+
+    fn counters(&self) -> Counters {
+        let mut counters = self.reporter.counters().clone();
+        (counters.calls.on_tunnels, counters.calls.on_links) = self.router.calls_by_kind();
+        counters.tunnels.serving = self.serving_tunnel_count();
+        counters.tunnels.shortcuts = to_u64(self.shortcuts.open_count());
+        counters.tunnels.splices = to_u64(self.shortcuts.splice_count());
+        for (_, state) in self.link_states() {
+            match state {
+                LinkState::Up => counters.links.up += 1,
+                LinkState::Dialing => counters.links.dialing += 1,
+                LinkState::Avoided => counters.links.avoided += 1,
+            }
+        }
+        if self.io.config.token_ports.contains(&Port::Upstream) {
+            let ending = self.serving_agents().filter(|agent| agent.expires_soon(self.io.now()));
+            counters.tunnels.ending = to_u64(ending.count());
+        }
+        counters
+    }
+
+    fn serving_tunnel_count(&self) -> u64 {
+        to_u64(self.tunnels.serving_count())
+    }
+
+    fn lost_tunnel_count(&self) -> u64 {
+        self.reporter.lost_tunnels(self.io.now())
+    }
+
+    fn limit_hits(&self) -> &LimitHits {
+        self.reporter.limit_hits()
+    }
+
+    fn endpoints_with_old_key(&self, most: usize) -> Vec<&EndpointId> {
+        let credentials = self.serving_agents().filter_map(AgentConnection::credentials);
+        let old = credentials.filter(|(_, _, access)| access.principal().has_old_key);
+        old.map(|(endpoint, _, _)| endpoint).take(most).collect()
+    }
+
+    fn affected_issuers(&self, revocation: &Revocation) -> BTreeSet<TokenName> {
+        let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
+        let credentials = tunnels.filter_map(AgentConnection::credentials);
+        credentials.map(|(_, _, access)| access.grant().subject_namespace()).collect()
+    }
+}
+
+impl View<'_> {
+    fn serving_agents(&self) -> impl Iterator<Item = &AgentConnection> {
+        self.tunnels.serving().filter_map(|(_, conn)| self.conns.agent(conn))
+    }
+
+    fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
+        self.links.states(self.conns, self.router.avoided_nodes(self.io.now()))
+    }
+
+    /// Returns the number of serving tunnels that `revocation` closes.
+    fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
+        if revocation.of != Revoked::Tunnels {
+            let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
+            return tunnels.filter(|agent| agent.is_serving()).count();
+        }
+        let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
+        keys.iter().flatten().map(|key| self.router.local_tunnel_count(key)).sum()
+    }
+
+    /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
+    /// after the page cursor.
+    fn tunnel_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
+        let now = self.io.now();
+        let row = |conn| self.conns.agent(conn)?.status_row((self.io.id, conn.number()), now);
+        // The peer of a spliced shortcut is another node, whose address a tenant must not see.
+        let is_shown =
+            |row: &TunnelEntry| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
+        let rows = |cursor| {
+            let behind = self.tunnels.after(self.io.id, cursor);
+            let selected = behind.filter(|(key, _)| tenant.includes(&key.id));
+            selected.map(|(_, conn)| conn).filter_map(row).filter(is_shown)
+        };
+        let total = if tenant.is_all() { self.tunnels.serving_count() } else { rows(None).count() };
+        let page = rows(paging.after.as_deref()).take(paging.limit.saturating_add(1));
+        WorkerData::Tunnels(page.collect(), total)
+    }
+}
