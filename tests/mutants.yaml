@@ -162,7 +162,7 @@
   killed-by: { tests: [agent::outages] }
 - name: retired-tunnel-keeps-its-quota
   file: core/src/node/worker/agents.rs
-  find: self.limiter.release_quota(&mut self.io, conn, reserved);
+  find: self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: every-stall-causes-a-dial
@@ -854,7 +854,7 @@
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
   file: core/src/node/worker/sockets.rs
-  find: self.limiter.release_quota(&mut self.io, conn, entry.quota_state);
+  find: self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
   replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
 - name: workers-do-not-share-quota-usage

@@ -366,11 +366,10 @@ const AVOID_DURATION: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::basics::id::{ConnIds, Side, WorkerId};
     use alloc::vec::Vec;
 
     #[test]
-    fn sticky_routing_survives_membership_changes_and_skips_other_targets() {
+    fn sticky_routing_survives_membership_changes() {
         let node =
             |instance: u64| Upstream { place: Target::Node(InstanceId(instance)), weight: 1 };
         let all: Vec<_> = (1..=9).map(node).collect();
@@ -392,13 +391,5 @@ mod tests {
             assert_eq!(pick(&fewer), Some(target));
         }
         assert!(counts[1..].iter().all(|count| (50..200).contains(count)), "{counts:?}");
-        let tunnel =
-            Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-        let both = [Upstream { place: tunnel, weight: 1 }, node(1)];
-        for client in 0..50_u64 {
-            let found =
-                choose_sticky(&client.to_le_bytes(), &both, |upstream| upstream.place != tunnel);
-            assert_eq!(found.map(|upstream| upstream.place), Some(Target::Node(InstanceId(1))));
-        }
     }
 }

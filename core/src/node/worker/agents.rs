@@ -1,9 +1,7 @@
 //! Registers, moves and removes a worker's tunnels, including shortcuts.
 
-use super::connections::{Kind, QuotaState};
-use super::links::Dial;
+use super::connections::Kind;
 use super::reporter::Count;
-use super::router::Signal;
 use super::shedder::Relief;
 use super::{Worker, tunnels};
 use crate::basics::id::{ConnId, InstanceId};
@@ -14,13 +12,11 @@ use crate::interface::event::Shortcut;
 use crate::interface::host::Event;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
 use crate::node::connections::connection::{Connection as _, Role};
-use crate::node::connections::shortcuts::{self, AGENT_ADDRESS_HEADER, splice::SpliceHalf};
+use crate::node::connections::shortcuts::{self, splice::SpliceHalf};
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::message::{ToControlPlane, ToWorker};
-use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc;
-use crate::protocols::tunnel::ClientHandshake;
 use crate::routing::{RouteChange, RouteKey, Target};
 
 /// Registration.
@@ -86,7 +82,7 @@ impl Worker {
 
     /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
     pub(super) fn suspect_tunnel(&mut self, target: Target) {
-        self.router.on_signal(self.io.now(), Signal::Suspected(target));
+        self.router.suspect_tunnel(target);
         if let Target::Tunnel { worker, conn } = target
             && worker == self.io.id
         {
@@ -104,8 +100,7 @@ impl Worker {
     /// Releases the quota of a retired tunnel, whose sessions would otherwise lock out its agent.
     pub(super) fn retire_tunnel(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
-        let reserved = core::mem::replace(&mut entry.quota_state, QuotaState::Uncounted);
-        self.limiter.release_quota(&mut self.io, conn, reserved);
+        self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
         self.tunnels.retire(conn);
     }
 
@@ -125,9 +120,10 @@ impl Worker {
         if !self.lifecycle.is_serving() {
             return;
         }
-        let movable = self.conns.select(|entry| {
-            matches!(&entry.kind, Kind::Agent(agent) if agent.can_move() && agent.bypassed_node().is_none())
-        });
+        let can_move =
+            |agent: &AgentConnection| agent.can_move() && agent.bypassed_node().is_none();
+        let movable =
+            self.conns.select(|entry| matches!(&entry.kind, Kind::Agent(agent) if can_move(agent)));
         let mut idle = Vec::new();
         for conn in self.shedder.select_count(movable, count) {
             // Repeated requests would leave a busy agent with too many draining tunnels.
@@ -259,24 +255,17 @@ impl Worker {
         let now = self.io.now();
         let may = self.shortcuts.may_splice(&key) && self.router.local_tunnel_count(&key) > 0;
         if let Some(shortcut) =
-            shortcut.filter(|shortcut| may && self.router.can_dial(now, shortcut.entry_node, &key))
+            shortcut.filter(|shortcut| may && self.router.can_dial(now, shortcut.entry_node))
             && let Some(Kind::Agent(agent)) = self.conns.kind_mut(conn)
             && let Some((peer, early, outbox)) = agent.switch_to_raw(now, response)
-            && let Some(Dial { conn: other, to, seed }) = self.dial_peer(shortcut.entry_node)
+            && let Some(dial) = self.dial_peer(shortcut.entry_node)
         {
-            let mut more = Fields::new();
-            shortcut.write_header(&mut more);
-            origin.protection.write_header(&mut more);
-            more.push(AGENT_ADDRESS_HEADER.as_bytes(), peer.to_string().as_bytes());
-            if let Some((token, _)) = token {
-                more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());
-            }
+            let other = dial.conn;
+            let token = token.as_ref().map(|(token, _)| token);
+            let headers = shortcuts::splice_headers(shortcut, origin.protection, peer, token);
+            let handshake = dial.tunnel_handshake(&self.io, &key, &headers);
             let limits = || Arc::clone(&self.io.config.limits);
-            let host = to.to_string();
-            let target = format!("/pico/v1/listener/{}", key.id);
-            let asks =
-                ClientHandshake::new(now, &mut seed.into_rng(), &host, &target, &more, limits());
-            let half = SpliceHalf::for_node(now, conn, asks, limits());
+            let half = SpliceHalf::for_node(now, conn, handshake, limits());
             self.conns.insert(other, Kind::Splice(Box::new(half)));
             let mut half = SpliceHalf::for_agent(now, other, outbox, limits());
             half.on_socket_event(now, Event::Received(early));

@@ -4,7 +4,7 @@ use super::Worker;
 use super::connections::{Entry, Kind};
 use super::limiter::{RateCheck, RateVerdict, Request, Wait};
 use super::reporter::Count;
-use super::router::{Attempt, PingEvent, Placement, Router, Verdict};
+use super::router::{Attempt, Destination, PingEvent, Router, Verdict};
 use crate::access::auth::TokenName;
 use crate::access::quotas::{RateKey, RateReceipt};
 use crate::basics::id::ConnId;
@@ -113,7 +113,7 @@ impl Worker {
             self.send_ping_event(ping);
         }
         match decision.verdict {
-            Verdict::Send(placement) => self.start_attempt(*pending, placement),
+            Verdict::Send(destination) => self.start_attempt(*pending, destination),
             Verdict::Wait => {
                 self.limiter.begin_wait(now, Wait::Upstream(call));
                 self.io.send_to_control_plane(ToControlPlane::FindUpstream(pending));
@@ -149,16 +149,16 @@ impl Worker {
 
     /// Sends a call to its target, unless the caller no longer waits for the call.
     #[inline]
-    fn start_attempt(&mut self, pending: PendingCall, placement: Placement) {
+    fn start_attempt(&mut self, pending: PendingCall, destination: Destination) {
         let PendingCall { call, head, end, endpoint, .. } = pending;
-        let Placement { target, bypassed_node, load_tag, may_cause_shortcut, .. } = placement;
+        let Destination { target, bypassed_node, load_tag, may_cause_shortcut, .. } = destination;
         if may_cause_shortcut {
             self.count_toward_shortcut(call.conn, target, &endpoint);
         }
         let result =
             RoutingResult { target, bypassed_node, load_tag, endpoint, head: head.clone() };
         if self.notify_routed(call, Some(result)) {
-            self.router.begin_attempt(self.io.now(), call, placement);
+            self.router.begin_attempt(self.io.now(), call, destination);
             self.reporter.count(Count::CallSent(target));
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }

@@ -3,11 +3,9 @@
 
 use super::Worker;
 use super::authorizer::{Authorizer, VerificationShare};
-use super::connections::QuotaState;
 use super::lifecycle::{Lifecycle, Step, Survey};
 use super::limiter::RateCheck;
 use super::reporter::Count;
-use super::router::Signal;
 use crate::access::auth::Token;
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::quotas::{Owner, QuotaDecision};
@@ -39,7 +37,7 @@ impl Worker {
             Action::DetachBody(call, rest) => self.forward_unsent_body(call, rest),
             Action::ReleaseTarget(target, tag) => self.router.release(target, tag),
             Action::BeginSession(target, tag) => self.router.begin_session(target, tag),
-            Action::AvoidTarget(target) => self.signal(Signal::Refusing(target)),
+            Action::AvoidTarget(target) => self.router.avoid_tunnel(self.io.now(), target),
             Action::MarkBusy(target) => {
                 if self.router.mark_busy(self.io.now(), target) {
                     self.io.send_to_control_plane(ToControlPlane::TargetBusy(target));
@@ -115,7 +113,7 @@ impl Worker {
             Action::TunnelRetired => self.retire_tunnel(conn),
             Action::LinkUp(instance) => self.on_link_up(instance),
             Action::LinkSilenceChanged(instance) => self.on_link_silence_changed(instance),
-            Action::LinkDraining(instance) => self.signal(Signal::Draining(instance)),
+            Action::LinkDraining(instance) => self.router.mark_draining(instance),
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
@@ -139,12 +137,13 @@ impl Worker {
             }
             Check::TunnelQuota(key, claims, plain_name_user) => {
                 if let Some(entry) = self.conns.get_mut(conn) {
-                    entry.quota_state = QuotaState::Counted;
-                    self.limiter.reserve_quota(
+                    let state = &mut entry.quota_state;
+                    self.limiter.reserve_tunnel(
                         &mut self.io,
                         conn,
+                        state,
+                        key,
                         claims,
-                        Some(key),
                         plain_name_user,
                     );
                 }
@@ -217,7 +216,7 @@ impl Worker {
             ToWorker::ProbeTunnel(conn) => {
                 self.conns.with_agent(&self.io, conn, AgentConnection::probe_urgently);
             }
-            ToWorker::ClearSuspicion(target) => self.signal(Signal::Trusted(target)),
+            ToWorker::ClearSuspicion(target) => self.router.trust_tunnel(target),
             ToWorker::TargetBusy(target) => _ = self.router.mark_busy(self.io.now(), target),
             ToWorker::ShedAgents(count) => self.shed_agents(count),
             ToWorker::DeferMoves => self.defer_moves(),
@@ -270,7 +269,7 @@ impl Worker {
                 self.report_ports();
             }
             ToWorker::Quota(QuotaDecision::Reservation(conn, result)) => {
-                self.handle_reservation(conn, result);
+                self.handle_reservation(conn, &result);
             }
             ToWorker::Quota(QuotaDecision::RatesExceeded(rates)) => {
                 self.limiter.on_rates_exceeded(self.io.now(), &rates);
@@ -378,7 +377,7 @@ impl Worker {
                 let calls = self.router.calls() + to_u64(splices.len());
                 self.io.send_to_control_plane(ToControlPlane::Closed(calls));
             }
-            Step::DropTunnels => {
+            Step::DropAllButQueries => {
                 self.drop_connections(|role| !matches!(role, Role::Peer | Role::PeerQuery));
             }
             Step::DropAll => self.drop_connections(|_| true),
@@ -423,9 +422,5 @@ impl Worker {
         if let StreamEvent::Data { bytes, .. } = event {
             self.limiter.on_received(self.io.now(), bytes.len());
         }
-    }
-
-    fn signal(&mut self, signal: Signal) {
-        self.router.on_signal(self.io.now(), signal);
     }
 }

@@ -12,7 +12,9 @@ use crate::node::connections::connection::Connection as _;
 use crate::node::connections::tunnel::outbound::OutboundLink;
 use crate::node::message::CallId;
 use crate::node::model::counters::LinkState;
-use crate::routing::Peers;
+use crate::protocols::head::Fields;
+use crate::protocols::tunnel::ClientHandshake;
+use crate::routing::{Peers, RouteKey};
 
 /// The connections that a worker has dialed to other nodes.
 #[derive(Debug)]
@@ -31,6 +33,21 @@ pub(super) struct Dial {
     pub(super) conn: ConnId,
     pub(super) to: SocketAddr,
     pub(super) seed: Seed,
+}
+
+impl Dial {
+    /// Starts the handshake that opens a tunnel for `endpoint` on this connection.
+    pub(super) fn tunnel_handshake(
+        self,
+        io: &Io,
+        endpoint: &RouteKey,
+        headers: &Fields,
+    ) -> ClientHandshake {
+        let host = self.to.to_string();
+        let target = format!("/pico/v1/listener/{}", endpoint.id);
+        let limits = Arc::clone(&io.config.limits);
+        ClientHandshake::new(io.now(), &mut self.seed.into_rng(), &host, &target, headers, limits)
+    }
 }
 
 impl Links {

@@ -19,7 +19,6 @@
 // The parts.
 mod authorizer;
 mod connections;
-mod io;
 mod lifecycle;
 mod limiter;
 mod links;
@@ -30,6 +29,9 @@ mod router;
 mod shedder;
 mod shortcuts;
 mod tunnels;
+
+// What the parts share, and what status queries read from them.
+mod io;
 mod view;
 
 // The methods of `Worker`, which connect the parts.
@@ -77,8 +79,8 @@ use tunnels::Tunnels;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 ///
-/// A worker accepts connections on every TCP [`Port`](crate::host::Port) of the node, and dials links to other nodes.
-/// It does not matter which worker accepts a connection. Its address is
+/// A worker accepts connections on every TCP [`Port`](crate::host::Port) of the node, and dials
+/// links to other nodes. It does not matter which worker accepts a connection. Its address is
 /// [`Address::Worker`](crate::host::Address::Worker). The [module](crate::node) describes how to
 /// run it.
 // Within an event loop turn, client connections are served before tunnels. All calls that the turn
@@ -132,6 +134,7 @@ impl Worker {
         config: &NodeConfig,
         seed: &Seed,
     ) -> Self {
+        let awaits_rules = config.starts_single() && config.starts_pending();
         let io = Io::new(now, id, config, seed);
         Self {
             conns: Connections::new(),
@@ -145,7 +148,7 @@ impl Worker {
             public_ports: PublicPorts::new(id, Arc::clone(&io.config)),
             shedder: Shedder::new(&io.seed),
             reporter: Reporter::default(),
-            lifecycle: Lifecycle::new(config, Arc::clone(&io.config)),
+            lifecycle: Lifecycle::new(Arc::clone(&io.config), awaits_rules),
             admin_requests: OpenRequests::default(),
             unsent_bodies: BTreeMap::new(),
             rng: io.seed.fork("dice").into_rng(),
@@ -187,7 +190,7 @@ impl Worker {
     }
 
     fn report_limit(&mut self, limit: ResourceLimit, endpoint: Option<&EndpointId>) {
-        self.reporter.report_limit(self.io.now(), limit, endpoint, &mut self.io.events);
+        self.reporter.report_limit(&mut self.io, limit, endpoint);
     }
 }
 

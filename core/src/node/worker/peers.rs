@@ -3,7 +3,6 @@
 use super::connections::Kind;
 use super::links::Dial;
 use super::reporter::Count;
-use super::router::Signal;
 use super::{Worker, tunnels};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
@@ -91,7 +90,7 @@ impl Worker {
     }
 
     pub(super) fn on_link_up(&mut self, instance: InstanceId) {
-        self.router.on_signal(self.io.now(), Signal::LinkUp(instance));
+        self.router.mark_link_up(self.io.now(), instance);
         self.reporter.count(Count::LinkOpened);
         let event = self.links.log_up(instance, self.router.peers());
         self.io.actions.extend(event.map(Action::Note));

@@ -3,7 +3,7 @@
 use super::Worker;
 use super::connections::{Kind, QuotaState};
 use super::lifecycle::AcceptedConnection;
-use super::limiter::{Eviction, FlowAdmission, Wait};
+use super::limiter::{Eviction, FlowAdmission, Limiter, Reservation, Wait};
 use super::reporter::Count;
 use crate::access::quotas::{Limit, LimitExceeded};
 use crate::basics::id::ConnId;
@@ -14,7 +14,7 @@ use crate::interface::host::{self, Action, ConnectionInfo, Event, Fault, Port};
 use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::admin::AdminConnection;
-use crate::node::connections::admit::{self, Admission, OVERFLOW_CONNECTIONS};
+use crate::node::connections::admit::Admission;
 use crate::node::connections::check::Decision;
 use crate::node::connections::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use crate::node::connections::connection::Role;
@@ -28,15 +28,8 @@ impl Worker {
     pub(super) fn accept(&mut self, conn: ConnId, port: Port, peer: SocketAddr) {
         let accepting = self.next_connection_info.take().filter(|(id, _)| *id == conn);
         let info = accepting.map(|(_, info)| *info).unwrap_or_default();
-        let beyond = if port == Port::Admin { OVERFLOW_CONNECTIONS / 2 } else { 0 };
-        self.evict_connections(self.io.config.limits.connections.saturating_add(beyond));
-        let limits = &self.io.config.limits;
-        let verdict = admit::check_connection_limit(
-            self.conns.len(),
-            self.conns.caller_count(),
-            port,
-            limits,
-        );
+        self.make_room(port);
+        let verdict = Limiter::check_connection(&self.io, &self.conns, port);
         if verdict != Ok(false) && port != Port::Admin {
             self.report_limit(ResourceLimit::Connections, None);
         }
@@ -81,37 +74,29 @@ impl Worker {
     }
 
     /// Continues or refuses a new connection or tunnel.
-    pub(super) fn handle_reservation(&mut self, conn: ConnId, result: Result<(), LimitExceeded>) {
-        self.limiter.finish_wait(Wait::Quota(conn));
+    pub(super) fn handle_reservation(&mut self, conn: ConnId, result: &Result<(), LimitExceeded>) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
-        let is_new = entry.quota_state == QuotaState::Pending;
-        entry.quota_state = QuotaState::Counted;
+        let reservation = self.limiter.on_reservation(conn, &mut entry.quota_state, result);
+        let role = entry.connection().role();
         let allowed = result.as_ref().copied().map_err(LimitExceeded::limit);
-        if !is_new {
+        if reservation == Reservation::Tunnel {
             self.conns.deliver_decision(&self.io, conn, &Decision::Quota(0, allowed));
         } else if allowed.is_err()
             && let Some(admission) = entry.connection_mut().admission()
         {
             admission.mark_over_quota();
         }
-        self.conns.mark_dirty(conn);
         if let Err(exceeded) = result {
-            self.reporter.report_quota(&mut self.io, exceeded.limit(), exceeded.endpoint(), || {
-                exceeded.format_owner()
-            });
-            if is_new
-                && let LimitExceeded::Node { excess, .. } = exceeded
-                && usize::try_from(excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)
-                && let Some(role) = self.conns.role(conn)
-            {
-                // The address is so far over its quota that answering every connection would cost
-                // too much.
+            let owner = || exceeded.format_owner();
+            self.reporter.report_quota(&mut self.io, exceeded.limit(), exceeded.endpoint(), owner);
+        }
+        match reservation {
+            Reservation::Tunnel => {}
+            Reservation::Connection => self.start_connection(conn),
+            Reservation::Flood => {
                 self.reporter.count(Count::DroppedOverQuota(role));
                 self.remove_connection(conn);
             }
-        }
-        if is_new {
-            self.start_connection(conn);
         }
     }
 
@@ -143,7 +128,7 @@ impl Worker {
             let seed = self.io.seed.fork_at("http2", conn.number());
             self.conns.convert_http1(conn, |client| Kind::Http2(Box::new(client.into_http2(seed))));
         }
-        let limit_reached = self.conns.peer_query_count() >= self.io.config.limits.consults;
+        let limit_reached = Limiter::has_too_many_peer_queries(&self.io, &self.conns);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         self.reporter.count_io(entry.connection().role(), &event);
         if let Kind::Inbound(link) = &mut entry.kind {
@@ -155,9 +140,7 @@ impl Worker {
             self.limiter.observe_flow(now, conn, &event);
         }
         entry.refreshed_connection(&self.io).on_socket_event(now, event);
-        if entry.counted_role != Some(entry.connection().role()) {
-            self.conns.update_role_counts(conn);
-        }
+        self.conns.update_role_counts(conn);
         self.conns.mark_dirty(conn);
     }
 
@@ -204,7 +187,7 @@ impl Worker {
             self.forget_udp_flow(conn);
         }
         self.authorizer.remove_connection(conn);
-        self.limiter.release_quota(&mut self.io, conn, entry.quota_state);
+        self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.remove(link.instance_id(), conn);
         }
@@ -269,9 +252,8 @@ impl Worker {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         if self.lifecycle.defer(accepted) {
             entry.quota_state = QuotaState::Pending;
-        } else if !is_udp_flow && let Some(claim) = self.io.config.connection_claim(port, peer) {
-            entry.quota_state = QuotaState::Pending;
-            self.limiter.reserve_quota(&mut self.io, conn, vec![claim], None, None);
+        } else if !is_udp_flow {
+            self.limiter.reserve_connection(&mut self.io, conn, &mut entry.quota_state, port, peer);
         }
         self.start_connection(conn);
     }
@@ -286,10 +268,10 @@ impl Worker {
         self.conns.mark_dirty(conn);
     }
 
-    /// Evicts connections until fewer than `most` remain, as far as that is possible.
-    fn evict_connections(&mut self, most: usize) {
+    /// Evicts connections to make room for a new one on `port`, as far as that is possible.
+    fn make_room(&mut self, port: Port) {
         let now = self.io.now();
-        while let Some(eviction) = self.limiter.next_eviction(now, &self.conns, most) {
+        while let Some(eviction) = self.limiter.next_eviction(&self.io, &self.conns, port) {
             match eviction {
                 Eviction::Flow(conn) => self.evict_udp_flow(conn),
                 Eviction::Connection(conn) => {

@@ -7,6 +7,7 @@
 
 pub(in crate::node) mod splice;
 
+use crate::access::auth::Token;
 use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
@@ -15,6 +16,7 @@ use crate::node::connections::admit::AdmittedRegistration;
 use crate::node::model::config::NodeConfig;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
+use crate::protocols::protection::Protection;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
 
@@ -58,6 +60,23 @@ pub(in crate::node) fn granted_shortcut(
 /// Returns whether a handshake on the gossip port opens a spliced shortcut to this node.
 pub(in crate::node) fn is_splice(config: &NodeConfig, headers: &Fields) -> bool {
     granted_shortcut(config, headers).is_some_and(|asked| asked.entry_node == config.instance_id)
+}
+
+/// Returns the headers with which the owning node opens a splice for the agent at `address`.
+pub(in crate::node) fn splice_headers(
+    shortcut: ShortcutHeader,
+    protection: Protection,
+    address: SocketAddr,
+    token: Option<&Token>,
+) -> Fields {
+    let mut headers = Fields::new();
+    shortcut.write_header(&mut headers);
+    protection.write_header(&mut headers);
+    headers.push(AGENT_ADDRESS_HEADER.as_bytes(), address.to_string().as_bytes());
+    if let Some(token) = token {
+        headers.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());
+    }
+    headers
 }
 
 /// Announces in a link's handshake that this node accepts shortcuts, if it does.

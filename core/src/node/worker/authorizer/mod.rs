@@ -68,7 +68,7 @@ impl Context<'_> {
     }
 
     fn report_limit(&mut self, limit: ResourceLimit) {
-        self.reporter.report_limit(self.io.now(), limit, None, &mut self.io.events);
+        self.reporter.report_limit(self.io, limit, None);
     }
 
     fn deliver_decision(&mut self, conn: ConnId, decision: &Decision) {

@@ -47,9 +47,9 @@ pub(in crate::node::worker) struct Entry {
     /// Whether the connection is in one of the worker's queues of connections to poll.
     pub(super) is_dirty: bool,
     /// Whether the ledger's next measurement includes the connection.
-    pub(in crate::node::worker) awaits_measurement: bool,
+    pub(super) awaits_measurement: bool,
     /// The role under which the worker currently counts the connection.
-    pub(in crate::node::worker) counted_role: Option<Role>,
+    pub(super) counted_role: Option<Role>,
     /// The wall-clock time last passed to the connection.
     unix_time: Option<UnixTime>,
     /// The serial number of the registry last passed to the connection.

@@ -6,6 +6,7 @@ pub(super) use entry::{Entry, Kind, QuotaState};
 
 use super::io::Io;
 use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
@@ -110,6 +111,14 @@ impl Connections {
             self.timer_queue.schedule(conn, deadline);
         }
         !core::mem::replace(&mut entry.awaits_measurement, true)
+    }
+
+    /// Adds the data that a connection holds to `buffers`, for the memory budget.
+    pub(super) fn list_buffers(&mut self, conn: ConnId, buffers: &mut Vec<Buffer>) {
+        if let Some(entry) = self.entries.get_mut(conn) {
+            entry.awaits_measurement = false;
+            entry.connection().list_buffers(buffers);
+        }
     }
 
     /// Fires the expired timers of all connections.
@@ -272,5 +281,35 @@ impl Deref for Connections {
 
     fn deref(&self) -> &ConnMap<Entry> {
         &self.entries
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::connections::admit::Admission;
+    use crate::node::connections::client::Client;
+    use crate::node::worker::test_kit::{ADDRESS, config, conns, io};
+
+    #[test]
+    fn clients_are_polled_before_tunnels_and_count_as_callers_until_they_close() {
+        let io = io(&config());
+        let admission = || Admission::new(false, &io.config, &io.snapshot);
+        let [tunnel, client] = conns();
+        let mut table = Connections::new();
+        let agent = AgentConnection::new(io.now(), ADDRESS, io.seed.fork("agent"), admission());
+        table.insert(tunnel, Kind::Agent(Box::new(agent)));
+        let http =
+            Http1Connection::new(Client::new(io.now(), (io.id, client), ADDRESS, 0, admission()));
+        table.insert(client, Kind::Http1(Box::new(http)));
+        for conn in [tunnel, client, tunnel] {
+            table.update_role_counts(conn);
+            table.mark_dirty(conn);
+        }
+        let polled: Vec<_> = core::iter::from_fn(|| table.next_dirty(&io.snapshot)).collect();
+        assert_eq!(polled, [client, tunnel]);
+        assert_eq!(table.caller_count(), 1);
+        table.remove(client);
+        assert_eq!(table.caller_count(), 0);
     }
 }

@@ -99,26 +99,25 @@ pub(super) enum Step {
     /// Report the number of calls that closing the tunnels interrupts.
     ReportInterrupted,
     /// Drop all connections except the queries of other nodes.
-    DropTunnels,
+    DropAllButQueries,
     DropAll,
     /// Tell the driver that the worker has finished.
     Done,
 }
 
 impl Lifecycle {
-    pub(super) fn new(config: &NodeConfig, shared: Arc<NodeConfig>) -> Self {
-        let readiness = if config.starts_single() && config.starts_pending() {
-            Readiness::AwaitingRules(Vec::new())
-        } else {
-            Readiness::NotReady
-        };
+    /// Creates the lifecycle of a worker. If the worker `awaits_rules`, its clients wait for the
+    /// first report of readiness.
+    pub(super) fn new(config: Arc<NodeConfig>, awaits_rules: bool) -> Self {
+        let readiness =
+            if awaits_rules { Readiness::AwaitingRules(Vec::new()) } else { Readiness::NotReady };
         Self {
             phase: Phase::Serving,
             readiness,
             is_listening: true,
             awaits_agents: false,
             single_drain: None,
-            config: shared,
+            config,
         }
     }
 
@@ -262,7 +261,7 @@ impl Lifecycle {
             }
             Phase::Closing(_) => {
                 self.phase = Phase::TunnelsClosed;
-                vec![Step::DropTunnels]
+                vec![Step::DropAllButQueries]
             }
             Phase::Leaving(_) => {
                 self.phase = Phase::Stopped;

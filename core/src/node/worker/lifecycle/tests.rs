@@ -3,7 +3,7 @@ use crate::node::worker::test_kit::{ADDRESS, at, config, conns};
 
 /// Returns the lifecycle of a worker with a drain delay of 5 s and a grace period of 60 s.
 fn lifecycle() -> Lifecycle {
-    Lifecycle::new(&config(), Arc::new(config()))
+    Lifecycle::new(Arc::new(config()), false)
 }
 
 fn tick(lifecycle: &mut Lifecycle, now: Instant) -> Vec<Step> {
@@ -84,8 +84,7 @@ fn single_server_waits_for_requests_but_not_for_idle_connections() {
 
 #[test]
 fn clients_wait_for_the_first_report_of_readiness_but_operators_do_not() {
-    let mut lifecycle =
-        Lifecycle { readiness: Readiness::AwaitingRules(Vec::new()), ..lifecycle() };
+    let mut lifecycle = Lifecycle::new(Arc::new(config()), true);
     let [conn] = conns();
     let on = |port| AcceptedConnection { conn, port, peer: ADDRESS.ip(), is_udp_flow: false };
     assert!(lifecycle.defer(on(Port::Proxy)));

@@ -20,12 +20,14 @@ pub(super) use waits::{DECISION_TIMEOUT, Wait};
 use super::connections::{Connections, QuotaState};
 use super::earlier;
 use super::io::Io;
-use crate::access::quotas::{Claim, QuotaRequest, RateKey, RateReceipt};
+use crate::access::quotas::{Claim, LimitExceeded, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::memory::{BufferOwner, Ledger};
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::host::Event;
+use crate::interface::host::{Event, Port};
+use crate::node::connections::admit::{self, OVERFLOW_CONNECTIONS};
 use crate::node::message::{BandwidthUsage, CallId, ToControlPlane, ToWorker};
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{EndpointId, RouteKey};
@@ -54,6 +56,18 @@ pub(super) enum Eviction {
     Connection(ConnId),
 }
 
+/// What has waited for the answer to a reservation of quota.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reservation {
+    /// A tunnel, which receives the answer as a decision.
+    Tunnel,
+    /// A new connection, which starts now, if only to be refused.
+    Connection,
+    /// A new connection from an address that is so far over its quota that a response would cost too
+    /// much.
+    Flood,
+}
+
 impl Limiter {
     pub(super) fn new(io: &Io) -> Self {
         Self {
@@ -73,8 +87,65 @@ impl Limiter {
 
 /// Quotas, and other answers of the control plane.
 impl Limiter {
-    /// Asks the control plane to reserve quota for a new connection, or for a tunnel for `route`.
-    pub(super) fn reserve_quota(
+    /// Asks the control plane to check a new connection against the quota of its address, if one
+    /// applies. The connection is not read until the answer arrives.
+    pub(super) fn reserve_connection(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        state: &mut QuotaState,
+        port: Port,
+        peer: IpAddr,
+    ) {
+        if let Some(claim) = io.config.connection_claim(port, peer) {
+            *state = QuotaState::Pending;
+            self.request_reservation(io, conn, vec![claim], None, None);
+        }
+    }
+
+    /// Asks the control plane to reserve quota for a new tunnel for `route`.
+    pub(super) fn reserve_tunnel(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        state: &mut QuotaState,
+        route: RouteKey,
+        claims: Vec<Claim>,
+        plain_name_user: Option<Arc<str>>,
+    ) {
+        *state = QuotaState::Counted;
+        self.request_reservation(io, conn, claims, Some(route), plain_name_user);
+    }
+
+    /// Handles the control plane's answer to a reservation.
+    pub(super) fn on_reservation(
+        &mut self,
+        conn: ConnId,
+        state: &mut QuotaState,
+        result: &Result<(), LimitExceeded>,
+    ) -> Reservation {
+        self.waits.finish(Wait::Quota(conn));
+        if core::mem::replace(state, QuotaState::Counted) != QuotaState::Pending {
+            return Reservation::Tunnel;
+        }
+        if let Err(LimitExceeded::Node { excess, .. }) = result
+            && usize::try_from(*excess).is_ok_and(|excess| excess > OVERFLOW_CONNECTIONS)
+        {
+            return Reservation::Flood;
+        }
+        Reservation::Connection
+    }
+
+    /// Releases the quota that a connection had reserved, if any.
+    pub(super) fn release_quota(&mut self, io: &mut Io, conn: ConnId, state: &mut QuotaState) {
+        if core::mem::take(state) != QuotaState::Uncounted {
+            self.waits.finish(Wait::Quota(conn));
+            let request = QuotaRequest::Release { worker: io.id, conn };
+            io.send_to_control_plane(ToControlPlane::Quota(request));
+        }
+    }
+
+    fn request_reservation(
         &mut self,
         io: &mut Io,
         conn: ConnId,
@@ -85,15 +156,6 @@ impl Limiter {
         self.waits.begin(io.now(), Wait::Quota(conn));
         let request = QuotaRequest::Reserve { worker: io.id, conn, route, claims, plain_name_user };
         io.send_to_control_plane(ToControlPlane::Quota(request));
-    }
-
-    /// Releases the quota that a connection had reserved, if any.
-    pub(super) fn release_quota(&mut self, io: &mut Io, conn: ConnId, state: QuotaState) {
-        if state != QuotaState::Uncounted {
-            self.waits.finish(Wait::Quota(conn));
-            let request = QuotaRequest::Release { worker: io.id, conn };
-            io.send_to_control_plane(ToControlPlane::Quota(request));
-        }
     }
 
     /// Starts the timeout of a wait for the control plane.
@@ -202,16 +264,19 @@ impl Limiter {
 
 /// The number of connections and UDP flows.
 impl Limiter {
-    /// Returns what to evict next so that fewer than `most` connections remain, if anything can be.
+    /// Returns what to evict next to make room for a new connection on `port`, if anything.
     ///
     /// Closing an idle connection loses nothing, and resetting a stalled one loses its requests.
     /// UDP flows rank in between.
     pub(super) fn next_eviction(
         &mut self,
-        now: Instant,
+        io: &Io,
         conns: &Connections,
-        most: usize,
+        port: Port,
     ) -> Option<Eviction> {
+        let now = io.now();
+        let beyond = if port == Port::Admin { OVERFLOW_CONNECTIONS / 2 } else { 0 };
+        let most = io.config.limits.connections.saturating_add(beyond);
         if conns.len() < most {
             return None;
         }
@@ -222,6 +287,21 @@ impl Limiter {
             return Some(Eviction::Flow(flow));
         }
         inactive.map(|(conn, _)| Eviction::Connection(conn))
+    }
+
+    /// Checks a new connection on `port` against the connection limit. Returns `Ok(true)` if the
+    /// connection gets an error response, and `Err` if it must be dropped without one.
+    pub(super) fn check_connection(
+        io: &Io,
+        conns: &Connections,
+        port: Port,
+    ) -> Result<bool, Reason> {
+        admit::check_connection_limit(conns.len(), conns.caller_count(), port, &io.config.limits)
+    }
+
+    /// Returns whether the worker must refuse further sync requests and queries of other nodes.
+    pub(super) fn has_too_many_peer_queries(io: &Io, conns: &Connections) -> bool {
+        conns.peer_query_count() >= io.config.limits.consults
     }
 
     pub(super) fn admit_flow(
@@ -275,10 +355,7 @@ impl Limiter {
         let mut buffers = Vec::new();
         for &conn in &measurement.holders {
             buffers.clear();
-            if let Some(entry) = conns.get_mut(conn) {
-                entry.awaits_measurement = false;
-                entry.connection().list_buffers(&mut buffers);
-            }
+            conns.list_buffers(conn, &mut buffers);
             for buffer in &mut buffers {
                 if let BufferOwner::Call(serial) = buffer.owner {
                     buffer.bytes +=

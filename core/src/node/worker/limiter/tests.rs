@@ -58,25 +58,31 @@ fn request_that_has_timed_out_does_not_resume() {
 }
 
 #[test]
-fn only_reserved_quota_is_released() {
-    let (mut limiter, mut io) = limited(Quota::AddressRequests, 1, 1);
-    let [counted, exempt] = conns();
-    limiter.reserve_quota(&mut io, counted, Vec::new(), None, None);
+fn connection_waits_for_its_quota_and_releases_it_once() {
+    let (mut limiter, mut io) = limited(Quota::of_port(Port::Proxy).unwrap(), 1, 1);
+    let [conn] = conns();
+    let mut state = QuotaState::Uncounted;
+    limiter.reserve_connection(&mut io, conn, &mut state, Port::Admin, ADDRESS.ip());
+    assert_eq!(state, QuotaState::Uncounted);
+    limiter.reserve_connection(&mut io, conn, &mut state, Port::Proxy, ADDRESS.ip());
+    assert_eq!(state, QuotaState::Pending);
     assert_eq!(limiter.deadline(), Some(at(0) + DECISION_TIMEOUT));
-    limiter.release_quota(&mut io, exempt, QuotaState::Uncounted);
-    limiter.release_quota(&mut io, counted, QuotaState::Pending);
+    assert_eq!(limiter.on_reservation(conn, &mut state, &Ok(())), Reservation::Connection);
+    assert_eq!(limiter.deadline(), None);
+    limiter.release_quota(&mut io, conn, &mut state);
+    limiter.release_quota(&mut io, conn, &mut state);
     assert!(matches!(
         sent_to_control_plane(&mut io).as_slice(),
-        [ToControlPlane::Quota(QuotaRequest::Reserve { .. }), ToControlPlane::Quota(QuotaRequest::Release { conn, .. })]
-            if *conn == counted
+        [
+            ToControlPlane::Quota(QuotaRequest::Reserve { .. }),
+            ToControlPlane::Quota(QuotaRequest::Release { .. })
+        ]
     ));
-    assert_eq!(limiter.deadline(), None);
 }
 
 #[test]
 fn flow_at_the_quota_of_its_address_replaces_only_an_idle_flow() {
-    let (mut limiter, mut io) =
-        limited(Quota::of_port(crate::interface::host::Port::Proxy).unwrap(), 1, 1);
+    let (mut limiter, mut io) = limited(Quota::of_port(Port::Proxy).unwrap(), 1, 1);
     let [first, second, third] = conns();
     let endpoint = "game".parse().unwrap();
     assert!(matches!(

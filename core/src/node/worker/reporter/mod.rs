@@ -21,7 +21,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Observation};
 use crate::cluster::management::{Registry, owning_tenant};
-use crate::interface::event::{self, Events};
+use crate::interface::event::{self};
 use crate::interface::host::{Action, Event, HandshakeFailure};
 use crate::interface::limit_hits::LimitHits;
 use crate::interface::log_event::LogEvent;
@@ -105,7 +105,7 @@ impl Reporter {
         };
         if has_calls {
             let clients =
-                conns.values_mut().filter(|entry| entry.counted_role == Some(Role::Client));
+                conns.values_mut().filter(|entry| entry.connection().role() == Role::Client);
             for entry in clients {
                 entry.connection_mut().visit_calls(&mut |call| {
                     let sample = call.sample_progress(now, slow);
@@ -201,12 +201,11 @@ impl Reporter {
     /// Names a limit in the log and in the list of problems.
     pub(super) fn report_limit(
         &mut self,
-        now: Instant,
+        io: &mut Io,
         limit: ResourceLimit,
         endpoint: Option<&EndpointId>,
-        events: &mut Events,
     ) {
-        self.limit_hits.report(now, limit, endpoint, events);
+        self.limit_hits.report(io.now(), limit, endpoint, &mut io.events);
     }
 
     /// Reports an exceeded quota, whose log event also names the address, token or endpoint that

@@ -4,7 +4,7 @@
 //! and to the [limit for targets that end calls early](FastFailureTracker).
 
 use super::outcome::{AttemptEnd, CANCEL_FAILURE_THRESHOLD, Outcome, Stage};
-use super::usability::Signals;
+use super::usability::{Signals, Usability};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -24,7 +24,7 @@ pub(super) struct Health {
     outliers: OutlierDetector,
     fast_failures: FastFailureTracker,
     /// The attempts under observation, which are those that had a choice of targets.
-    attempts: BTreeMap<Key, Attempt>,
+    attempts: BTreeMap<Key, WatchedAttempt>,
     /// The connections that have opened within [`STABLE_AFTER`], and when that period ends for
     /// each.
     new_connections: VecDeque<(Instant, Key)>,
@@ -34,7 +34,7 @@ pub(super) struct Health {
 type Key = (ConnId, u64);
 
 #[derive(Debug)]
-struct Attempt {
+struct WatchedAttempt {
     endpoint: RouteKey,
     /// The upstream that load balancing chose.
     upstream: (Upstream, AttemptKind),
@@ -98,8 +98,9 @@ impl Ranking {
     }
 
     /// Lowers the rank of a silent upstream, or the weight of a node with some silent tunnels.
-    fn account_for_silence(&mut self, upstream: Upstream, responsive_tunnels: u32) {
-        if responsive_tunnels == 0 {
+    fn account_for_silence(&mut self, upstream: Upstream, usability: Usability) {
+        let Usability { is_silent, responsive_tunnels, .. } = usability;
+        if is_silent {
             let rank = match self.rank(upstream.place) {
                 Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
                 Rank::Probe | Rank::Ejected => Rank::Ejected,
@@ -127,6 +128,13 @@ impl Health {
             && !self.outliers.has_suspects(endpoint)
             && !self.fast_failures.has_suspects(now, endpoint)
         {
+            debug_assert!(
+                routes.upstreams(endpoint).iter().all(|upstream| {
+                    let usability = signals.usability(*upstream);
+                    !usability.is_silent && usability.responsive_tunnels == upstream.weight
+                }),
+                "are_all_responsive omits a signal"
+            );
             return ranking;
         }
         self.record_stable_connections(now);
@@ -165,7 +173,7 @@ impl Health {
             );
         }
         for upstream in upstreams {
-            ranking.account_for_silence(upstream, signals.usability(upstream).responsive_tunnels);
+            ranking.account_for_silence(upstream, signals.usability(upstream));
         }
         for (target, rank) in &mut ranking.ranks {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {
@@ -194,7 +202,7 @@ impl Health {
         let shortcut = shortcut
             .map(|target| (target, outliers.begin_attempt(last_sent_at, &endpoint, target)));
         self.fast_failures.count_call(&endpoint, chosen);
-        let attempt = Attempt {
+        let attempt = WatchedAttempt {
             endpoint,
             upstream,
             shortcut,
@@ -299,7 +307,7 @@ impl Health {
     }
 }
 
-impl Attempt {
+impl WatchedAttempt {
     /// Records the outcome of a stream event. Returns `true` if the observation is over.
     fn record_outcome(
         &self,

@@ -1,8 +1,8 @@
 //! The part of a worker that chooses the target of each call.
 //!
-//! The router owns the routes and every signal about their targets. [`usability`] combines the
-//! signals into one answer for each target, and is where a new signal goes. [`Router::choose`] uses
-//! that answer for ordinary calls, for resumptions and in the search for a UDP session.
+//! The router owns the routes and every signal about their targets, so a new routing signal goes
+//! here. [`usability`] answers how usable each target is. [`Router::choose`] uses that answer for
+//! ordinary calls, for resumptions and in the search for a UDP session.
 
 mod health;
 mod nodes;
@@ -25,8 +25,8 @@ use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
-    EjectionChange, FailedAttempt, HEADER, LoadTag, Loads, NodeDistances, Peers, Protocol,
-    RouteKey, Routes, Target,
+    EjectionChange, FailedAttempt, HEADER, LoadTag, Loads, NodeDistances, PeerHealth, Peers,
+    Protocol, RouteKey, Routes, Target,
 };
 use health::{Health, WatchedChoice};
 use nodes::Nodes;
@@ -76,8 +76,8 @@ pub(super) struct Decision {
 /// What the worker does with a call.
 #[derive(Debug)]
 pub(super) enum Verdict {
-    /// Send the call, and pass the placement to [`Router::begin_attempt`].
-    Send(Placement),
+    /// Send the call, and pass the destination to [`Router::begin_attempt`].
+    Send(Destination),
     /// Ask the control plane, which learns of new upstreams first. That makes an agent reachable
     /// from every worker as soon as it is online.
     Wait,
@@ -89,7 +89,7 @@ pub(super) enum Verdict {
 
 /// The target of an attempt.
 #[derive(Debug)]
-pub(super) struct Placement {
+pub(super) struct Destination {
     pub(super) target: Target,
     /// The node that was chosen, if the target is a shortcut that bypasses that node.
     pub(super) bypassed_node: Option<InstanceId>,
@@ -97,21 +97,6 @@ pub(super) struct Placement {
     /// Whether the call counts toward the offer of a shortcut to the node that forwarded it.
     pub(super) may_cause_shortcut: bool,
     watched: Option<WatchedChoice>,
-}
-
-/// Something that a worker has learned about a target.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Signal {
-    /// The tunnel may be dead.
-    Suspected(Target),
-    /// The suspected tunnel has responded or closed.
-    Trusted(Target),
-    /// The tunnel is full, or its agent cannot reach its service.
-    Refusing(Target),
-    /// A link to the node is up.
-    LinkUp(InstanceId),
-    /// The node has announced on its link that it accepts no new calls.
-    Draining(InstanceId),
 }
 
 impl Router {
@@ -176,9 +161,9 @@ impl Router {
             decision.pings.push(self.pings.start(now, pending, *target));
         }
         if let Some(choice) = selection.balance(pending, attempt, &ranking, link_rtt, rng) {
-            let placement = selection.place(&pending.endpoint, &choice, &ranking, rng);
-            add_endpoint_header(pending, placement.target);
-            decision.verdict = Verdict::Send(placement);
+            let destination = selection.destination(&pending.endpoint, &choice, &ranking, rng);
+            add_endpoint_header(pending, destination.target);
+            decision.verdict = Verdict::Send(destination);
         } else if has_waited {
             let is_mistaken = !is_forwarded && self.has_wrong_protocol(pending);
             decision.verdict =
@@ -189,8 +174,8 @@ impl Router {
 
     /// Counts an attempt as load on its target, and watches its result if there was a choice.
     #[inline]
-    pub(super) fn begin_attempt(&mut self, now: Instant, call: CallId, placement: Placement) {
-        let Placement { target, bypassed_node, load_tag, watched, .. } = placement;
+    pub(super) fn begin_attempt(&mut self, now: Instant, call: CallId, destination: Destination) {
+        let Destination { target, bypassed_node, load_tag, watched, .. } = destination;
         self.loads.begin_for(target, bypassed_node, load_tag);
         if let Some(choice) = watched {
             self.health.watch_attempt(now, call, choice, bypassed_node.map(|_| target));
@@ -255,14 +240,29 @@ impl Router {
         self.nodes.set_distances(distances);
     }
 
-    pub(super) fn on_signal(&mut self, now: Instant, signal: Signal) {
-        match signal {
-            Signal::Suspected(target) => self.loads.suspect(target),
-            Signal::Trusted(target) => self.loads.trust(target),
-            Signal::Refusing(target) => self.loads.avoid(now, target),
-            Signal::LinkUp(node) => self.nodes.mark_up(node, now),
-            Signal::Draining(node) => self.nodes.mark_draining(node),
-        }
+    /// Avoids a tunnel that may be dead, until [`Self::trust_tunnel`].
+    pub(super) fn suspect_tunnel(&mut self, target: Target) {
+        self.loads.suspect(target);
+    }
+
+    /// Records that a suspected tunnel has responded or closed.
+    pub(super) fn trust_tunnel(&mut self, target: Target) {
+        self.loads.trust(target);
+    }
+
+    /// Briefly avoids a tunnel that is full, or whose agent cannot reach its service.
+    pub(super) fn avoid_tunnel(&mut self, now: Instant, target: Target) {
+        self.loads.avoid(now, target);
+    }
+
+    /// Ends the backoff of a node, because a link to the node is up.
+    pub(super) fn mark_link_up(&mut self, now: Instant, node: InstanceId) {
+        self.nodes.mark_up(node, now);
+    }
+
+    /// Records that a node has announced on its link that it accepts no new calls.
+    pub(super) fn mark_draining(&mut self, node: InstanceId) {
+        self.nodes.mark_draining(node);
     }
 
     /// Records that large bodies congest a target. Returns whether the other workers need to know.
@@ -320,12 +320,9 @@ impl Router {
         upstreams.filter(|upstream| !upstream.place.is_remote()).count()
     }
 
-    /// Returns `true` if nothing suggests that a connection to `node` for `endpoint` would fail.
-    pub(super) fn can_dial(&self, now: Instant, node: InstanceId, endpoint: &RouteKey) -> bool {
-        let agents = self.routes.availability(endpoint);
-        let signals =
-            Signals { now, is_forwarded: false, nodes: &self.nodes, loads: &self.loads, agents };
-        signals.has_healthy_path(Target::Node(node))
+    /// Returns `true` if nothing suggests that a new connection to `node` would fail.
+    pub(super) fn can_dial(&self, now: Instant, node: InstanceId) -> bool {
+        self.nodes.peer_health(node, now) == Some(PeerHealth::Alive)
     }
 
     pub(super) fn has_silent_link(&self, node: InstanceId) -> bool {
@@ -386,7 +383,7 @@ impl Decision {
     /// for routes, and its result says nothing about a service.
     fn for_session(endpoint: &RouteKey, target: Option<Target>) -> Self {
         let Some(target) = target else { return Self::new(Verdict::NoUpstream) };
-        Self::new(Verdict::Send(Placement {
+        Self::new(Verdict::Send(Destination {
             target,
             bypassed_node: None,
             load_tag: LoadTag::new(endpoint, target, None),

@@ -2,7 +2,7 @@
 
 use super::health::{Ranking, WatchedChoice};
 use super::usability::Signals;
-use super::{Attempt, Placement};
+use super::{Attempt, Destination};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
@@ -108,18 +108,18 @@ impl Selection<'_> {
 
     /// Returns the target for a chosen upstream: either that upstream, or a shortcut to its agent.
     #[inline]
-    pub(super) fn place(
+    pub(super) fn destination(
         &self,
         endpoint: &RouteKey,
         choice: &Choice,
         ranking: &Ranking,
         rng: &mut Rng,
-    ) -> Placement {
+    ) -> Destination {
         let Choice { upstream, load_tag, has_alternative, is_sticky, may_substitute } = *choice;
         let shortcut =
             if may_substitute { self.shortcut(endpoint, upstream, ranking, rng) } else { None };
         let is_watched = has_alternative || shortcut.is_some();
-        Placement {
+        Destination {
             target: shortcut.map_or(upstream.place, |(target, _)| target),
             bypassed_node: shortcut.map(|(_, node)| node),
             load_tag,
@@ -251,7 +251,7 @@ impl Selection<'_> {
 }
 
 /// Returns the upstreams that are still eligible for a retry, given the refusals in
-/// `refusing_targets`.
+/// `refused_at`.
 ///
 /// A remote node with several upstreams gets one attempt for each of them. The reason is that the
 /// remote node does not try all its upstreams itself if the request has a body.

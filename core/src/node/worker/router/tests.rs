@@ -3,6 +3,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::seed::Seed;
 use crate::node::worker::test_kit::{at, conns, peers};
 use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules::CONNECTION_ID_HEADER;
 use crate::protocols::udp::SessionSearch;
 use crate::routing::{Failure, RouteChange, ShortKey};
 use http::Method;
@@ -41,7 +42,7 @@ fn router(endpoint: &RouteKey, targets: &[Target], fault: Option<Fault>) -> Rout
             _ = router.mark_link_failed(at(0), InstanceId(1), &Limits::default());
         }
         Some(Fault::LinkSilent) => _ = router.set_link_silent(InstanceId(1), true),
-        Some(Fault::NodeDraining) => router.on_signal(at(0), Signal::Draining(InstanceId(1))),
+        Some(Fault::NodeDraining) => router.mark_draining(InstanceId(1)),
         Some(Fault::TunnelsSilent) => _ = routes.set_responsive(&short, FIRST, Some(0)),
         Some(Fault::AgentsUnavailable) => routes.set_available(&short, FIRST, Some(0)),
         None => {}
@@ -66,7 +67,7 @@ fn decide(router: &mut Router, pending: &mut PendingCall, attempt: Attempt, seed
 }
 
 fn target(decision: &Decision) -> Option<Target> {
-    if let Verdict::Send(placement) = &decision.verdict { Some(placement.target) } else { None }
+    if let Verdict::Send(destination) = &decision.verdict { Some(destination.target) } else { None }
 }
 
 /// Returns all targets that the router chooses for a call in many tries.
@@ -136,11 +137,28 @@ fn forwarded_call_uses_only_local_tunnels() {
     let [conn] = conns();
     let tunnel = Target::Tunnel { worker: WorkerId(0), conn };
     let mut router = router(&endpoint, &[FIRST, tunnel], None);
-    router.on_signal(at(0), Signal::Suspected(tunnel));
+    router.suspect_tunnel(tunnel);
     for is_resumption in [false, true] {
         let attempt = || Attempt { is_forwarded: true, is_resumption, ..Attempt::default() };
         assert_eq!(choices(&mut router, &endpoint, attempt), [tunnel]);
     }
+}
+
+#[test]
+fn sticky_client_leaves_its_tunnel_only_while_the_tunnel_is_suspected() {
+    let endpoint = key(Protocol::Http);
+    let tunnels = conns::<2>().map(|conn| Target::Tunnel { worker: WorkerId(0), conn });
+    let mut router = router(&endpoint, &tunnels, None);
+    let choose = |router: &mut Router, seed| {
+        let mut pending = call(&endpoint);
+        pending.head.fields.push(CONNECTION_ID_HEADER.as_bytes(), b"client");
+        target(&decide(router, &mut pending, Attempt::default(), seed)).unwrap()
+    };
+    let bound = choose(&mut router, 0);
+    router.suspect_tunnel(bound);
+    assert_ne!(choose(&mut router, 0), bound);
+    router.trust_tunnel(bound);
+    assert!((0..32).all(|seed| choose(&mut router, seed) == bound));
 }
 
 #[test]
@@ -187,6 +205,6 @@ fn failed_link_is_avoided_until_a_link_is_up_again() {
     let mut router = router(&endpoint, &[FIRST, SECOND], Some(Fault::LinkFailed));
     assert!(!router.mark_link_failed(at(0), InstanceId(1), &Limits::default()));
     assert_eq!(router.avoided_nodes(at(0)).collect::<Vec<_>>(), [InstanceId(1)]);
-    router.on_signal(at(0), Signal::LinkUp(InstanceId(1)));
+    router.mark_link_up(at(0), InstanceId(1));
     assert_eq!(choices(&mut router, &endpoint, Attempt::default), [FIRST, SECOND]);
 }

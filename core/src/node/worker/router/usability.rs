@@ -1,7 +1,8 @@
 //! Answers how usable a target is. Every choice of a target starts from this answer.
 //!
-//! To add a routing signal, store it in the router, and apply it in [`Signals::usability`]. If the
-//! signal affects more than [`Usability::path`], [`Signals::are_all_responsive`] needs it too.
+//! A new signal about links, tunnels or agents is a field of the router, which
+//! [`Signals::usability`] reads. What the results of calls show about a service concerns only new
+//! calls, and goes into [`Health::rank`](super::health::Health::rank), which builds on this answer.
 
 use super::nodes::Nodes;
 use crate::basics::time::Instant;
@@ -10,7 +11,7 @@ use crate::routing::{EndpointAvailability, Loads, PeerHealth, Target, Upstream};
 /// What is known about the way to the services behind one target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Usability {
-    /// The health of the link or tunnel, or `None` if the call must not use the target.
+    /// The health of the link or tunnel, or `None` if the worker has no way to the target.
     pub(super) path: Option<PeerHealth>,
     /// Whether the link to the target, or all its available tunnels, have stopped responding.
     pub(super) is_silent: bool,
@@ -21,14 +22,9 @@ pub(super) struct Usability {
 }
 
 impl Usability {
-    /// Returns `true` if nothing suggests that the link or tunnel is broken.
-    pub(super) fn has_healthy_path(self) -> bool {
-        self.path == Some(PeerHealth::Alive)
-    }
-
     /// Returns `true` if a response from an agent is to be expected.
     pub(super) fn reaches_agent(self) -> bool {
-        self.has_healthy_path() && !self.is_silent
+        self.path == Some(PeerHealth::Alive) && !self.is_silent
     }
 
     /// Returns `true` if an agent is also expected to pass the call to its service.
@@ -53,11 +49,9 @@ impl Signals<'_> {
     #[inline]
     pub(super) fn usability(&self, upstream: Upstream) -> Usability {
         let target = upstream.place;
-        let node_health =
-            |node| if self.is_forwarded { None } else { self.nodes.peer_health(node, self.now) };
         let has_silent_link = matches!(target, Target::Node(node) if self.nodes.is_silent(node));
         Usability {
-            path: self.loads.path_health(target, node_health),
+            path: self.path(target),
             is_silent: has_silent_link || self.agents.is_silent(target),
             available_tunnels: self.agents.available_tunnels(upstream),
             responsive_tunnels: if has_silent_link {
@@ -74,12 +68,15 @@ impl Signals<'_> {
         self.agents.is_fully_responsive() && !self.nodes.is_any_silent()
     }
 
-    /// Returns [`Usability::path`], which does not depend on the number of a target's tunnels.
+    /// Returns [`Usability::path`] alone, which load balancing needs several times for each target.
     pub(super) fn path(&self, target: Target) -> Option<PeerHealth> {
-        self.usability(Upstream { place: target, weight: 1 }).path
+        let node_health =
+            |node| if self.is_forwarded { None } else { self.nodes.peer_health(node, self.now) };
+        self.loads.path_health(target, node_health)
     }
 
+    /// Returns `true` if nothing suggests that the link or tunnel is broken.
     pub(super) fn has_healthy_path(&self, target: Target) -> bool {
-        self.usability(Upstream { place: target, weight: 1 }).has_healthy_path()
+        self.path(target) == Some(PeerHealth::Alive)
     }
 }
