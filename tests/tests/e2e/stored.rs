@@ -31,13 +31,15 @@ pico_sim::once!(
     profile_and_invite_of_a_release_select_the_same_server_token_and_ca,
     node_restores_managed_objects_that_a_release_stored,
     backup_of_a_release_restores_the_same_state,
+    backup_of_a_release_recovers_a_deleted_tenant,
     backup_of_format_1_restores_every_type_of_object,
+    node_restores_what_a_release_stored_about_nodes,
     service_that_a_release_installed_starts_with_its_password,
     service_that_a_release_installed_can_be_managed,
 );
 
 /// The directories in `tests/stored`.
-const RELEASES: [&str; 3] = ["0.1.2", "0.1.3", "0.1.4"];
+const RELEASES: [&str; 4] = ["0.1.2", "0.1.3", "0.1.4", "0.1.5"];
 
 /// The releases that have managed objects and backups, which is all but 0.1.2.
 const RELEASES_WITH_OBJECTS: &[&str] = RELEASES.split_at(1).1;
@@ -45,6 +47,10 @@ const RELEASES_WITH_OBJECTS: &[&str] = RELEASES.split_at(1).1;
 /// The releases whose files include public ports, a wildcard domain, a denylist, the scope `read`,
 /// plain names and an installed service.
 const RELEASES_SINCE_0_1_4: &[&str] = RELEASES.split_at(2).1;
+
+/// The releases that ran at security level 2. Their files include rules with `inherit` and
+/// `shared-cache`, a backup with a tenant that was deleted later, and a forgotten node.
+const RELEASES_SINCE_0_1_5: &[&str] = RELEASES.split_at(3).1;
 
 /// The unit of the installed service.
 const UNIT: &str = "home/.config/systemd/user/pico-wiki.service";
@@ -99,6 +105,36 @@ fn backup_of_a_release_restores_the_same_state(on: &'static Runtime) {
         let revocations = &files.query(&server, "status revocations")["revocations"];
         assert_same_rows(revocations, &json(&files.read("revocations.json"))["revocations"]);
         assert_objects_keep_their_meaning(&files, server);
+    }
+}
+
+fn backup_of_a_release_recovers_a_deleted_tenant(on: &'static Runtime) {
+    for files in RELEASES_SINCE_0_1_5.iter().filter_map(|release| Files::copy(on, release)) {
+        let server = files.start_node();
+        let status = || register(&server, "lost", &files.read("lost.token"));
+        files.query(&server, "restore backup-before-deletion");
+        assert_eq!(status(), "401", "an ordinary restore does not undo the deletion");
+        files.query(&server, "restore backup-before-deletion --tenant lost");
+        assert_eq!(status(), "423", "the tenant returns suspended");
+        assert_eq!(files.query(&server, "rule show lost-*")["methods"], json(r#"["GET"]"#));
+        files.query(&server, "tenant resume lost");
+        assert_eq!(status(), "101");
+    }
+}
+
+/// The release has run as a single server, and its operator has forgotten the seed on port 7.
+fn node_restores_what_a_release_stored_about_nodes(on: &'static Runtime) {
+    for files in RELEASES_SINCE_0_1_5.iter().filter_map(|release| Files::copy(on, release)) {
+        let seeds = "--cluster.join=127.0.0.1:7,127.0.0.1:9";
+        let server = files.start_node_with(&[seeds, "--cluster.join-timeout=10m"]);
+        until("a former single server to be ready without its seeds", || {
+            Client::connect(server.admin).call("GET", "/ready", "-", "").status == 200
+        });
+        let warnings = until_some("a warning about the other seed", || {
+            let warnings = files.query(&server, "tenant list")["warnings"].to_string();
+            warnings.contains("127.0.0.1:9").then_some(warnings)
+        });
+        assert!(!warnings.contains("127.0.0.1:7"), "{warnings}");
     }
 }
 
@@ -195,6 +231,9 @@ fn assert_objects_keep_their_meaning(files: &Files, server: Server) {
         assert_public_port_is_served(files, &server);
         assert_wildcard_denylist_and_plain_name_are_enforced(files, &server);
         assert_scopes_are_enforced(files, &server);
+    }
+    if RELEASES_SINCE_0_1_5.contains(&files.release) {
+        assert_inherit_and_shared_cache_are_enforced(files, &server);
     }
 }
 
@@ -312,6 +351,24 @@ fn assert_wildcard_denylist_and_plain_name_are_enforced(files: &Files, server: &
     assert_eq!(register(server, "acme-web", &files.read("plain.token")), "403");
 }
 
+/// `team-*` has a password. Only the rule for `team-wiki` inherits it.
+fn assert_inherit_and_shared_cache_are_enforced(files: &Files, server: &Server) {
+    let _agents = ["team-wiki", "team-intranet", "team-files"]
+        .map(|endpoint| files.start_agent(server, "http", endpoint, "team.token"));
+    let status = |request, user| files.status(server, request, "team-wiki.pico.test", user);
+    until("the wiki to respond", || status("GET /health", "ann:sesame") == "200");
+    assert_eq!(status("GET /health", "ann:wrong"), "401");
+    assert_eq!(status("DELETE /health", "ann:sesame"), "405");
+    for (host, is_private) in [("team-intranet.pico.test", true), ("team-files.pico.test", false)] {
+        let head = until_some(host, || {
+            let head = files.head(server, "GET /health", host, "ann:wrong");
+            (head.word(1) == "200").then_some(head)
+        });
+        let cache_control = head.all("cache-control").join(", ");
+        assert_eq!(cache_control.contains("private"), is_private, "{host}: {cache_control}");
+    }
+}
+
 fn assert_scopes_are_enforced(files: &Files, server: &Server) {
     for (token, method, path, is_allowed) in [
         ("read.token", "GET", "/rules/acme-api", true),
@@ -395,9 +452,14 @@ impl Files {
 
     /// Starts a node with the configuration from `pico init`, on free ports.
     fn start_node(&self) -> Server {
+        self.start_node_with(&[])
+    }
+
+    fn start_node_with(&self, flags: &[&str]) -> Server {
         let ports = ["proxy.redirect", "acme.dns.bind"];
         let [http, dns] = ports.map(|port| format!("--{port}-addr={}", reserved_address()));
-        Server::start_as(self.command(), &["--config=pico.yaml", "--drain-delay=0s", &http, &dns])
+        let usual = ["--config=pico.yaml", "--drain-delay=0s", &http, &dns];
+        Server::start_as(self.command(), &[&usual, flags].concat())
     }
 
     /// Starts an agent whose service is the node's admin port.
@@ -410,15 +472,19 @@ impl Files {
         agent
     }
 
-    /// Sends a request with Basic authentication to the proxy port, and returns the status.
     fn status(&self, server: &Server, request: &str, host: &str, user: &str) -> String {
+        self.head(server, request, host, user).word(1).to_owned()
+    }
+
+    /// Sends a request with Basic authentication to the proxy port, and returns the response's head.
+    fn head(&self, server: &Server, request: &str, host: &str, user: &str) -> Head {
         let socket = TcpStream::connect(server.proxy).unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         let mut tls = StreamOwned::new(self.tls_client("pico.test"), socket);
         let user = BASE64.encode(user.as_bytes());
         write!(tls, "{request} HTTP/1.1\r\nhost: {host}\r\nauthorization: Basic {user}\r\n\r\n")
             .unwrap();
-        Head::read(&mut BufReader::new(tls)).unwrap().unwrap().word(1).to_owned()
+        Head::read(&mut BufReader::new(tls)).unwrap().unwrap()
     }
 
     /// Returns a TLS client that trusts the release's CA, at the time when the files were written.
