@@ -10,6 +10,7 @@ pub mod chain;
 pub mod check;
 pub mod choices;
 pub mod command;
+pub mod defaults;
 pub mod disk;
 pub mod draw;
 pub mod e2e;

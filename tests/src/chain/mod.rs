@@ -7,6 +7,7 @@ pub use scripted_peer::{Answer, Ending, Say, Script, ScriptedPeer, Transcript};
 
 use crate::actors::wire::Head;
 use crate::case::{Case, Member, Role};
+use crate::defaults;
 use crate::kernel::{Location, MachineId, Trace, World};
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
@@ -14,7 +15,7 @@ use pico_core::agent;
 use pico_core::agent::{AgentMachine, ListenerOptions, Options};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
-use pico_core::node::{ControlPlane, NodeConfig, Worker};
+use pico_core::node::{ControlPlane, Worker};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits};
 use std::sync::Arc;
@@ -46,8 +47,9 @@ impl Chain {
         let mut world = World::new(&Case { seed, ..Case::default() }, Trace::default());
         let limits = Arc::new(limits);
         let process = world.process(Member { role: Role::Node, at: 0 });
-        let mut config = NodeConfig::minimal();
+        let mut config = defaults::single_server();
         config.limits = Arc::clone(&limits);
+        // The reference model knows only HTTP/1, and would reject the preface of HTTP/2.
         config.http2 = false;
         let id = WorkerId(0);
         let location = Location { process, address: Address::Worker(id) };

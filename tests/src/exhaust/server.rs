@@ -1,10 +1,11 @@
 //! A node with one worker for exhaustive tests. The test controls all of its I/O and its clock.
 
+use crate::defaults;
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToControlPlane;
-use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
+use pico_core::node::{ControlPlane, Message, Worker};
 use pico_core::routing::Target;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -31,7 +32,7 @@ struct Conn {
 impl Server {
     /// Creates a node that is ready to accept connections.
     pub fn new(now: Instant, limits: &Arc<Limits>) -> Self {
-        let mut config = NodeConfig::minimal();
+        let mut config = defaults::single_server();
         config.limits = Arc::clone(limits);
         config.log_requests = false;
         let seed = Seed::from_u64(1);

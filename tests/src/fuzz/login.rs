@@ -3,13 +3,14 @@
 //! The input is the head of a request. `$B`, `$S`, `$T` and `$C` stand for the binding, the `state`,
 //! the ticket and the session of a real login, which the fuzzer could not guess.
 
+use crate::defaults;
 use crate::login::{self, DOMAIN, PROVIDER};
 use pico_core::endpoints::Rules;
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToControlPlane;
-use pico_core::node::{DriverRequest, Message, NodeConfig, Worker};
+use pico_core::node::{DriverRequest, Message, Worker};
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use std::sync::Arc;
@@ -61,7 +62,7 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let mut config = NodeConfig::minimal();
+        let mut config = defaults::single_server();
         config.rules = Arc::new(Rules::new(login::rules().collect(), Hosts::default()));
         config.public_url = login::public_url();
         config.login = Some(Arc::new(login::settings()));

@@ -2,6 +2,7 @@
 //!
 //! Each line of the input is one step. Its first byte selects the step, and the rest is the data.
 
+use crate::defaults;
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::Grant;
 use pico_core::host::{Action, Host as _, Input, Port};
@@ -11,13 +12,13 @@ use pico_core::internal::records::{self, Kind, NEVER_EXPIRES, Record};
 use pico_core::internal::revocations;
 use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
-use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
+use pico_core::node::{ControlPlane, Message, PortRange, Worker};
 use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A standalone node whose admin port accepts every token.
+/// A single server whose admin port accepts every token.
 struct Api {
     node: ControlPlane,
     worker: Worker,
@@ -43,23 +44,25 @@ pub(super) fn play(data: &[u8]) {
 
 impl Api {
     fn new() -> Self {
-        let mut config = NodeConfig::minimal();
+        let mut config = defaults::single_server();
         config.token_ports = vec![Port::Admin];
-        config.management = true;
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 1..=4));
         let seed = Seed::from_u64(1);
         let mut node = ControlPlane::new(NOW, &config, &seed).expect("a valid configuration");
         let mut worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         node.handle(NOW, Input::Wall(UnixTime::from_unix(UNIX)));
         worker.handle(NOW, Input::Wall(UnixTime::from_unix(UNIX)));
-        Self { node, worker, ids: ConnIds::new(Side::Accepted) }
+        let mut api = Self { node, worker, ids: ConnIds::new(Side::Accepted) };
+        // A node writes to its history when it becomes ready, which no request has caused.
+        api.settle();
+        api
     }
 
     /// Checks that a request causes no server error, and that an invalid one changes nothing.
     fn call(&mut self, route: &str, body: &[u8]) -> Value {
         let (conn, before) = (self.ids.issue(), self.node.records().summary());
         let head = format!(
-            "{route} HTTP/1.1\r\nhost: n\r\nauthorization: Bearer t\r\ncontent-length: {}\r\n\r\n",
+            "{route} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer t\r\ncontent-length: {}\r\n\r\n",
             body.len()
         );
         let (peer, bytes) = (([127, 0, 0, 1], 1).into(), [head.as_bytes(), body].concat());

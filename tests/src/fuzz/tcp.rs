@@ -1,11 +1,12 @@
 //! Fuzz targets for TCP endpoints (`spec/tcp.md`).
 
 use crate::choices::{Choices, keyed};
+use crate::defaults;
 use bytes::BytesMut;
 use pico_core::host::{Event, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::tcp::{Action, PATH_PREFIX, Stream};
-use pico_core::node::{NodeConfig, Worker};
+use pico_core::node::Worker;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 pub(super) fn request(data: &[u8]) {
     let Some((way, rest)) = data.split_first() else { return };
     let start = if way % 2 == 0 { "CONNECT ".into() } else { format!("GET {PATH_PREFIX}") };
-    let mut config = NodeConfig::minimal();
+    let mut config = defaults::single_server();
     config.public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
     config.token_ports = vec![Port::Proxy];
     let now = Instant::ZERO;

@@ -117,15 +117,15 @@ pub(super) fn check_metrics(machine: &Machine) -> Result<(), String> {
 /// Sample status and metrics requests. The first eight come from operators, and the last two are
 /// forwarded by other nodes.
 pub(super) const STATUS_REQUESTS: [&[u8]; 10] = [
-    b"GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /status/traffic HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /status/nodes HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /status/tunnels?limit=1 HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"HEAD /status/endpoints HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /status/endpoints/a?node=n2 HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /status/gossip HTTP/1.1\r\nHost: node\r\n\r\nGET / HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"DELETE /revocations?token=a HTTP/1.1\r\nHost: node\r\nAuthorization: Bearer t\r\n\
+    b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"GET /status/traffic HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"GET /status/nodes HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"GET /status/tunnels?limit=1 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"HEAD /status/endpoints HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"GET /status/endpoints/a?node=n2 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"GET /status/gossip HTTP/1.1\r\nHost: localhost\r\n\r\nGET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"DELETE /revocations?token=a HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer t\r\n\
       Content-Length: 2\r\n\r\nhi",
-    b"GET /pico/v1/status/tunnels HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /pico/v1/status/nodes?node=n2 HTTP/1.1\r\nHost: node\r\n\r\n",
+    b"GET /pico/v1/status/tunnels HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    b"GET /pico/v1/status/nodes?node=n2 HTTP/1.1\r\nHost: localhost\r\n\r\n",
 ];

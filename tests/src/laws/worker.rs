@@ -8,7 +8,7 @@ use super::operator::{self, STATUS_REQUESTS, check_metrics};
 use super::tunnel::{self, Act, Call, Out};
 use super::{Event, Seen, Subject, passwords};
 use crate::choices::Choices;
-use crate::wires_of_host;
+use crate::{defaults, wires_of_host};
 use bytes::BytesMut;
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, Token, TokenName};
@@ -23,7 +23,7 @@ use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Routes, Target};
 use pico_core::rpc::{Role, StreamEvent};
 use pico_core::server::CallId;
-use pico_core::{Instant, Limits, Outbox, Reason, Seed};
+use pico_core::{Instant, Limits, Outbox, Reason, Seed, gossip};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -266,15 +266,15 @@ impl Subject for Worker {
         let rule = has_passwords(&limits).then(|| passwords::rule("a", passwords::ANN));
         let endpoints =
             Arc::new(EndpointRules::new(rule.into_iter().collect(), routing::Hosts::default()));
-        let (limits, instance) = (Arc::new(limits), InstanceId(1));
-        let mut config = NodeConfig::minimal();
-        config.limits = limits;
-        config.instance_id = instance;
+        let name = gossip::NodeId::parse(b"pico").expect("a valid node ID");
+        let address = SocketAddr::from(([10, 0, 0, 1], 8004));
+        let mut config =
+            defaults::node_config(gossip::Settings::new(name, InstanceId(1), address, 1));
+        config.limits = Arc::new(limits);
         config.token_ports = tokens;
         config.rules = endpoints.rules();
         config.agents_on_proxy_port = true;
         config.shortcut_requests = shortcuts.into();
-        pico_io::admin::enable_admin_pages(&mut config);
         let machine = Machine::new(now, ME, &config, &Seed::from_u64(3));
         let other_tunnel = ConnIds::new(Side::Accepted).issue();
         let world = Self {

@@ -1,5 +1,6 @@
 //! Checks the code against the released interfaces, the documentation and the specification.
 
+mod defaults;
 #[path = "../server/kit/mod.rs"]
 mod kit;
 mod pages;

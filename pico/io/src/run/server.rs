@@ -343,16 +343,22 @@ impl Plan {
         verifier.join().map(|_| ())
     }
 
-    /// Completes the node's configuration, and starts the thread that writes its state, if it
-    /// keeps any.
-    fn configure(&mut self) -> io::Result<(NodeConfig, Option<Writer>)> {
+    /// Returns the configuration of the node's state machines, without its storage and invites.
+    #[doc(hidden)]
+    pub fn node_config(&self) -> NodeConfig {
         let mut config = self.server.node_config();
         config.gossip = Some(self.gossip_settings.clone());
         config.acme = self.acme.is_some();
         config.certificate_files =
             Arc::new(node_files::certificate_file_rows(&self.server.tls_ports));
         admin::enable_admin_pages(&mut config);
+        config
+    }
 
+    /// Completes the node's configuration, and starts the thread that writes its state, if it
+    /// keeps any.
+    fn configure(&mut self) -> io::Result<(NodeConfig, Option<Writer>)> {
+        let mut config = self.node_config();
         let (dir, records) = self.state.take().unzip();
         let file = self.server.revocations.take();
         if dir.is_none() && file.is_none() {

@@ -27,9 +27,9 @@ pub fn request(asked: &Message, served: &Message) -> Result<(), String> {
     };
     same_fields(asked, served, keeps)?;
     trailers_accepted(asked, served)?;
-    for name in ["x-forwarded-for", "x-forwarded-proto", "x-request-id", "via"] {
+    for name in ["x-forwarded-for", "x-forwarded-proto", "x-request-id", "cdn-loop"] {
         let count = served.fields.iter().filter(|(other, _)| plain(other) == name).count();
-        if count != 1 && name != "via" || count == 0 {
+        if count != 1 && name != "cdn-loop" || count == 0 {
             return Err(format!("{name} occurs {count} times"));
         }
     }
@@ -51,10 +51,8 @@ pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     let dated = !all(&said.fields, "date").is_empty();
     let varies = !all(&said.fields, "vary").is_empty();
     let keeps = |name: &str| {
-        let added = name == "via"
-            || name == "content-length"
-            || name == "date" && !dated
-            || name == "vary" && !varies;
+        let added =
+            name == "content-length" || name == "date" && !dated || name == "vary" && !varies;
         !(is_hop_by_hop(name)
             || added
             || framing::normalize_name(name.as_bytes()).starts_with("x-pico-"))
@@ -156,7 +154,7 @@ fn is_hop_by_hop(name: &str) -> bool {
 /// Returns whether `name` is a forwarding header, which the proxy may set or remove.
 fn is_forwarding(name: &str) -> bool {
     let name = framing::normalize_name(name.as_bytes());
-    let told = ["forwarded", "x-real-ip", "x-request-id", "via"];
+    let told = ["forwarded", "x-real-ip", "x-request-id", "cdn-loop"];
     told.contains(&&*name) || name.starts_with("x-pico-") || name.starts_with("x-forwarded-")
 }
 

@@ -334,7 +334,7 @@ impl Walk<'_> {
         let served = waiting.is_some_and(|one| self.arrived(number, one).is_ok());
         let Some(code) = own_code(message, served) else {
             let at = self.take(number)?;
-            self.answered(at, interim, message)?;
+            self.answered(number, at, interim, message)?;
             let status = String::from_utf8_lossy(&message.first[0]).into_owned();
             self.outcomes.push(if message.whole { status } else { CUT.into() });
             if self.said.get(at).is_some_and(|said| said.more) {
@@ -391,9 +391,14 @@ impl Walk<'_> {
     }
 
     /// Checks that the client's `interim` responses and final `message` match the service's
-    /// response to its request at index `at`.
-    fn answered(&self, at: usize, interim: &[&Message], message: &Message) -> Result<(), String> {
-        let request = &self.served[at];
+    /// response to its request at index `at`, which is the client's request `number`.
+    fn answered(
+        &self,
+        number: usize,
+        at: usize,
+        interim: &[&Message],
+        message: &Message,
+    ) -> Result<(), String> {
         let Some(read) = self.said.get(at) else {
             let plain = message.first[0] == b"204";
             return if plain { Ok(()) } else { Err("an answer that was not given".into()) };
@@ -405,7 +410,7 @@ impl Walk<'_> {
         carried::response(said, message).map_err(|why| format!("answer {at}: {why}"))?;
         let sent = read.messages.iter().filter(|message| !is_final(message));
         let sent: Vec<&Message> = sent.collect();
-        if interim.is_empty() && !has_version(request, "1.1") {
+        if interim.is_empty() && self.asked.messages[number].old {
             return Ok(());
         }
         if sent.len() != interim.len() {
@@ -416,12 +421,6 @@ impl Walk<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns whether the client used the HTTP version `version`, according to the `Via` header.
-fn has_version(request: &Message, version: &str) -> bool {
-    let via = request.fields.iter().rev().find(|(name, _)| name == b"Via");
-    via.is_some_and(|(_, value)| value.starts_with(version.as_bytes()))
 }
 
 fn is_final(message: &Message) -> bool {
@@ -447,10 +446,10 @@ fn method(message: &Message) -> String {
 }
 
 /// Returns the error code of a response that Pico generated itself, or `None` for a forwarded
-/// response, which has a `Via` header. A response to HEAD has no body with a code, so its code is
-/// inferred from what happened to the request.
+/// response, which never has a `Content-Type` here. A response to HEAD has no body with a code, so
+/// its code is inferred from what happened to the request.
 fn own_code(message: &Message, served: bool) -> Option<String> {
-    if has(message, "via") || message.first[0] == b"101" {
+    if !has(message, "content-type") {
         return None;
     }
     let value = serde_json::from_slice::<serde_json::Value>(&message.body).ok();
