@@ -5,12 +5,10 @@
 use crate::kit::{Agent, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{self, Port};
-use pico_core::id::InstanceId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::TlsError;
 use pico_core::node::Message;
-use pico_core::server::Settings;
 use pico_core::{Machine as _, UnixTime};
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
@@ -19,13 +17,10 @@ use std::collections::BTreeSet;
 
 /// Returns a single-node cluster that has one agent and has received some requests.
 fn rig() -> Rig {
-    let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
-    let settings =
-        Settings { write, node_id: "n1".into(), boot: InstanceId(1), ..Settings::default() };
-    let rig = Rig::among(2, settings).with_details().with_history().reconfigured(|config| {
+    let mut rig = Rig::numbered(1, 2, |config| {
         config.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
+        config.endpoint_metrics = 1;
     });
-    let mut rig = rig.reconfigured(|node| node.endpoint_metrics = 1);
     let mut agent = Agent::online(&mut rig, 1, "a");
     for endpoint in ["a", "none"] {
         let fields = format!("Host: x\r\nX-Pico-Endpoint: {endpoint}\r\n\r\n");
@@ -51,7 +46,7 @@ fn rig() -> Rig {
 /// Requests `path` from the admin port and returns the response's head and body.
 fn get(rig: &mut Rig, path: &str, accept: &str) -> (String, String) {
     let at = rig.accept(0, Port::Admin);
-    let request = format!("GET {path} HTTP/1.1\r\nHost: n\r\nAccept: {accept}\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept: {accept}\r\n\r\n");
     rig.receive(at, request.as_bytes());
     let text = rig.text(at);
     text.split_once("\r\n\r\n").map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap()
@@ -303,14 +298,11 @@ const MANAGEMENT: [(&str, &str, &str); 34] = [
 
 #[test]
 fn management_requests_and_responses_match_the_openapi_schemas() {
-    let rig = Rig::with(1, Settings { tokens: vec![Port::Admin], ..Settings::default() });
-    let mut rig = rig
-        .reconfigured(|config| {
-            config.public_ports =
-                Some(pico_core::node::PortRange::new(Some([127, 0, 0, 1].into()), 9..=9));
-        })
-        .with_details()
-        .reconfigured(|node| node.management = true);
+    let mut rig = Rig::with(1, |config| {
+        config.token_ports = vec![Port::Admin];
+        config.public_ports =
+            Some(pico_core::node::PortRange::new(Some([127, 0, 0, 1].into()), 9..=9));
+    });
     rig.grant = Some(Grant { lasts: std::time::Duration::from_hours(1), ..Grant::default() });
     let unix_time = UnixTime::from_unix(1_800_000_000);
     rig.node.handle(rig.now, host::Input::Wall(unix_time));
@@ -337,7 +329,8 @@ fn management_requests_and_responses_match_the_openapi_schemas() {
         let target = target.replace("{host}", "a.test").replace("{id}", &id).replace("{port}", "9");
         let (at, method) = (rig.accept(0, Port::Admin), method.to_uppercase());
         let headers = format!("authorization: Bearer t\r\ncontent-length: {}", body.len());
-        let request = format!("{method} {target} HTTP/1.1\r\nhost: n\r\n{headers}\r\n\r\n{body}");
+        let request =
+            format!("{method} {target} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n{body}");
         rig.receive(at, request.as_bytes());
         let text = rig.text(at);
         let (head, json) = text.split_once("\r\n\r\n").unwrap();

@@ -6,7 +6,6 @@ use pico_core::internal::certificates::CertificateUpdate;
 use pico_core::internal::challenges::HttpChallenges;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
-use pico_core::server::Settings;
 
 fn request(host: &str, token: &str) -> String {
     let fields = format!("host: {host}\r\nx-pico-endpoint: shop\r\n");
@@ -15,7 +14,7 @@ fn request(host: &str, token: &str) -> String {
 
 #[test]
 fn node_answers_acme_challenges_for_managed_names_on_proxy_and_redirect_ports() {
-    let mut rig = Rig::with(1, Settings { redirect: Some(443), ..Settings::default() });
+    let mut rig = Rig::with(1, |config| config.https_port = Some(443));
     let mut agent = Agent::online(&mut rig, 0, "shop");
     let earlier = rig.accept(0, Port::Proxy);
     let mut challenges = HttpChallenges::new(["shop.test"]);

@@ -10,7 +10,6 @@ use pico_core::internal::Principal;
 use pico_core::internal::admin::{Caller, Request};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
-use pico_core::server::Settings;
 use pico_core::{Limits, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +18,7 @@ const BODY_MAX: usize = 1 << 20;
 
 /// Returns a node whose control plane receives nothing, so that the test can inspect its messages.
 fn rig(tokens: &[Port]) -> Rig {
-    let settings =
-        Settings { tokens: tokens.into(), ..crate::server::cluster_queries::settings(0) };
-    let mut rig = Rig::with(1, settings);
+    let mut rig = Rig::with(1, |config| config.token_ports = tokens.into());
     rig.input(0, Input::Wall(UnixTime::from_unix(1_000)));
     rig.deaf.insert(1);
     rig.grant =
@@ -31,7 +28,8 @@ fn rig(tokens: &[Port]) -> Rig {
 
 fn send(rig: &mut Rig, request: &str, rest: &str) -> At {
     let at = rig.accept(0, Port::Admin);
-    let text = format!("{request} HTTP/1.1\r\nhost: n\r\nauthorization: Bearer t\r\n{rest}");
+    let text =
+        format!("{request} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer t\r\n{rest}");
     rig.receive(at, text.as_bytes());
     at
 }
@@ -72,7 +70,7 @@ fn control_plane_receives_the_caller_identity_with_every_request() {
         assert_eq!(requests(&mut rig)[0].caller, operator, "{request}");
     }
     let peer = rig.accept(0, Port::Gossip);
-    rig.receive(peer, b"GET /pico/v1/status/part/traffic HTTP/1.1\r\nhost: n\r\n\r\n");
+    rig.receive(peer, b"GET /pico/v1/status/part/traffic HTTP/1.1\r\nhost: localhost\r\n\r\n");
     assert_eq!(requests(&mut rig)[0].caller, Caller::Peer);
     let mut open = self::rig(&[]);
     send(&mut open, "GET /metrics", "\r\n");
@@ -99,7 +97,10 @@ fn request_reaches_the_control_plane_only_when_its_body_is_complete() {
 fn a_connection_is_reused_after_a_body() {
     let mut rig = rig(&[Port::Admin]);
     rig.deaf.clear();
-    let at = post(&mut rig, "content-length: 2\r\n\r\n{}GET /health HTTP/1.1\r\nhost: n\r\n\r\n");
+    let at = post(
+        &mut rig,
+        "content-length: 2\r\n\r\n{}GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n",
+    );
     assert_eq!(rig.text(at).matches("HTTP/1.1 200 OK").count(), 2);
 }
 
@@ -133,7 +134,7 @@ fn a_body_beyond_the_limit_is_refused() {
     assert_eq!(bodies(&mut rig).iter().map(Vec::len).collect::<Vec<_>>(), [BODY_MAX]);
     assert_eq!(rig.text(fits), "");
     for at in [declared, chunked] {
-        let (status, body) = crate::server::cluster_queries::response(&mut rig, at);
+        let (status, body) = crate::server::kit::admin::response(&mut rig, at);
         assert_eq!((status, body["code"].as_str()), (413, Some("body_too_large")));
     }
 }

@@ -5,8 +5,6 @@
 use crate::server::kit::Rig;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::Port;
-use pico_core::id::InstanceId;
-use pico_core::server::Settings;
 use std::time::Duration;
 
 fn status(rig: &mut Rig, port: Port, line: &str, headers: &str) -> u16 {
@@ -18,7 +16,7 @@ fn status(rig: &mut Rig, port: Port, line: &str, headers: &str) -> u16 {
 
 #[test]
 fn web_page_can_neither_query_a_node_nor_open_a_tcp_connection() {
-    let rig = &mut Rig::with(1, Settings { boot: InstanceId(1), ..Settings::default() });
+    let rig = &mut Rig::new(1);
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
         sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-protocol: pico.tcp.v1\r\n";
     for (port, line, headers) in [
@@ -32,7 +30,7 @@ fn web_page_can_neither_query_a_node_nor_open_a_tcp_connection() {
 
 #[test]
 fn token_covers_only_the_endpoints_that_match_its_whole_pattern() {
-    let rig = &mut Rig::with(1, Settings { tokens: vec![Port::Proxy], ..Settings::default() });
+    let rig = &mut Rig::with(1, |config| config.token_ports = vec![Port::Proxy]);
     let endpoints = vec![EndpointPattern::parse("a-*-z").unwrap()];
     rig.grant = Some(Grant { endpoints, lasts: Duration::from_hours(1), ..Grant::default() });
     for (endpoint, expected) in [("a-b-z", 502), ("a-b", 403), ("b-z", 403)] {

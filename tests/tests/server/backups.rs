@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::Rig;
-use crate::server::management_kit::{UNIX, backup, call, node, ok, restore, send, set_clock};
-use crate::server::usage::{cluster, deliver, serve_on};
+use crate::server::management_kit::{UNIX, backup, call, node, ok, restore, send};
+use crate::server::usage::{cluster, serve_on};
 use pico_core::UnixTime;
 use pico_core::host::Address;
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record, VALUE_MAX};
@@ -44,7 +44,7 @@ fn restore_keeps_what_was_created_after_the_backup() {
                 ok(old, "DELETE /tenants/a", "");
             }
         }
-        set_clock(new, UNIX + 100);
+        new.set_clock(UNIX + 100);
         if has_tenant {
             onboard(new, "new");
             serve_on(new, 1, "a");
@@ -71,7 +71,7 @@ fn restored_credentials_stay_suspended_under_a_recreated_tenant() {
     let (old, new) = (&mut node(0), &mut node(1));
     onboard(old, "old");
     ok(old, "PATCH /tenants/a", r#"{"suspended": true}"#);
-    set_clock(new, UNIX + 100);
+    new.set_clock(UNIX + 100);
     onboard(new, "new");
     assert!(merge(old, new).to_string().contains("objects_changed"));
     assert_eq!(ok(new, "GET /tenants/a", "")["suspended"], true);
@@ -118,9 +118,11 @@ fn restore_that_fails_halfway_is_audited() {
 
 #[test]
 fn restored_records_reach_a_node_that_does_not_pull() {
-    let ((mut one, mut other), old) = (cluster(), &mut node(2));
+    let old = &mut node(2);
     ok(old, "PUT /tenants/b", "");
-    send(&mut one, "POST /restore", "", &backup(old)[0].to_string());
-    (0..5).for_each(|_| deliver(&mut one, 0, &mut other));
-    ok(&mut other, "GET /tenants/b", "");
+    let mut cluster = cluster();
+    cluster.blocks_pulls = true;
+    send(&mut cluster.nodes[0], "POST /restore", "", &backup(old)[0].to_string());
+    cluster.settle();
+    ok(&mut cluster.nodes[1], "GET /tenants/b", "");
 }

@@ -5,9 +5,8 @@ use crate::server::kit::{Cluster, instance_id};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::server::ToWorker;
-use pico_core::node::Message;
+use pico_core::node::{Message, NodeConfig};
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,8 +79,8 @@ fn in_flight(c: &Cluster) -> Vec<usize> {
 
 /// Creates a cluster in which node 1 is a neighbor of node 0, and the other nodes are 150 ms and
 /// 300 ms away.
-fn regions(settings: &Settings) -> Cluster {
-    let mut c = Cluster::with(&[1, 1, 1, 1], settings);
+fn regions(change: impl Fn(&mut NodeConfig)) -> Cluster {
+    let mut c = Cluster::with(&[1, 1, 1, 1], change);
     let distances = [(1, 1), (2, 150), (3, 300)]
         .map(|(node, millis)| (instance_id(node), Duration::from_millis(millis)));
     let message = Message::Worker(ToWorker::NodeDistances(Arc::new(distances.into())));
@@ -89,8 +88,8 @@ fn regions(settings: &Settings) -> Cluster {
     c
 }
 
-fn with_streams(streams: usize) -> Settings {
-    Settings { limits: Arc::new(Limits { streams, ..Limits::default() }), ..Settings::default() }
+fn with_streams(streams: usize) -> impl Fn(&mut NodeConfig) + use<> {
+    move |config| config.limits = Arc::new(Limits { streams, ..Limits::default() })
 }
 
 #[test]
@@ -132,7 +131,7 @@ fn new_sessions_even_out_the_sessions_of_their_endpoint() {
 
 #[test]
 fn requests_avoid_a_tunnel_that_sessions_have_filled() {
-    let mut c = Cluster::with(&[1, 1], &with_streams(4));
+    let mut c = Cluster::with(&[1, 1], with_streams(4));
     connect(&mut c, 0, "a");
     open_sessions(&mut c, "a", Session::WebSocket, 4);
     connect(&mut c, 1, "a");
@@ -144,7 +143,7 @@ fn requests_avoid_a_tunnel_that_sessions_have_filled() {
 
 #[test]
 fn requests_pass_links_that_sessions_have_filled() {
-    let mut c = Cluster::with(&[1, 1], &with_streams(8));
+    let mut c = Cluster::with(&[1, 1], with_streams(8));
     for endpoint in ["b", "c", "d"] {
         connect(&mut c, 1, endpoint);
         open_sessions(&mut c, endpoint, Session::WebSocket, 8);
@@ -157,7 +156,7 @@ fn requests_pass_links_that_sessions_have_filled() {
 #[test]
 fn light_traffic_and_sessions_stay_in_their_region() {
     for node in [0, 1] {
-        let mut c = regions(&Settings::default());
+        let mut c = regions(|_| {});
         for node in [node, 2, 2, 3] {
             connect(&mut c, node, "a");
         }
@@ -168,7 +167,7 @@ fn light_traffic_and_sessions_stay_in_their_region() {
 
 #[test]
 fn load_of_other_endpoints_does_not_push_requests_out_of_their_region() {
-    let mut c = regions(&Settings::default());
+    let mut c = regions(|_| {});
     let busy = connect(&mut c, 1, "busy");
     c.asks(100, "GET / HTTP/1.1\r\nHost: busy.x\r\n\r\n");
     c.agents[busy].1.called.clear();
@@ -180,7 +179,7 @@ fn load_of_other_endpoints_does_not_push_requests_out_of_their_region() {
 #[test]
 fn overload_spills_over_to_the_nearest_other_region() {
     for node in [0, 1] {
-        let mut c = regions(&Settings::default());
+        let mut c = regions(|_| {});
         for node in [node, 2, 3] {
             connect(&mut c, node, "a");
         }
@@ -194,7 +193,7 @@ fn overload_spills_over_to_the_nearest_other_region() {
 
 #[test]
 fn failure_spills_over_to_the_nearest_other_region() {
-    let mut c = regions(&Settings::default());
+    let mut c = regions(|_| {});
     let [near, _, _] = [0, 2, 3].map(|node| connect(&mut c, node, "a"));
     c.ask(0, 0, POST);
     let (stream, _) = c.called(near);
@@ -206,7 +205,7 @@ fn failure_spills_over_to_the_nearest_other_region() {
 
 #[test]
 fn call_leaves_its_region_if_all_near_tunnels_are_full() {
-    let mut c = regions(&with_streams(2));
+    let mut c = regions(with_streams(2));
     for _ in 0..5 {
         connect(&mut c, 0, "a");
     }

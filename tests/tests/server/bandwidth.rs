@@ -2,14 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
 use crate::server::kit::stream_events::{GET, body, fields};
 use crate::server::kit::{Agent, At, Cluster, Rig, Uploader, data};
 use crate::server::management_kit::{managed, node, ok};
 use crate::server::tcp::{accept, direct};
 use pico_core::host::Port;
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +21,10 @@ fn limit(rig: &mut Rig, limits: &str) {
 /// Returns a node whose tenant `a` has 1,000 bytes per second, and whose timeouts are short.
 fn limited() -> Rig {
     let limits = Limits { response_timeout: SECOND, body_timeout: SECOND, ..Limits::default() };
-    let own = Settings { limits: Arc::new(limits), tokens: vec![Port::Admin], ..settings(0) };
-    let mut rig = managed(Rig::with(2, own));
+    let mut rig = managed(Rig::with(2, |config| {
+        config.limits = Arc::new(limits);
+        config.token_ports = vec![Port::Admin];
+    }));
     limit(&mut rig, r#""bandwidth": 1000"#);
     rig
 }

@@ -3,7 +3,6 @@
 use crate::server::kit::{Agent, At, Rig};
 use pico_core::Limits;
 use pico_core::rpc;
-use pico_core::server::Settings;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ const MOST: usize = 2;
 /// Creates a node that allows `MOST` concurrent calls per tunnel.
 fn narrow() -> Rig {
     let limits = Arc::new(Limits { streams: MOST, ..Limits::default() });
-    Rig::with(1, Settings { limits, ..Settings::default() })
+    Rig::with(1, |config| config.limits = limits)
 }
 
 fn is_answered(rig: &mut Rig, client: At, with: &str) -> bool {

@@ -2,13 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{response, settings};
 use crate::server::history_kit::story;
-use crate::server::kit::{Agent, At, Rig};
-use crate::server::management_kit::{
-    UNIX, backup, call, exchange, managed, ok, restore, send, set_clock,
-};
-use crate::server::mesh::Mesh;
+use crate::server::kit::admin::response;
+use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
+use crate::server::management_kit::{UNIX, backup, call, exchange, managed, ok, restore, send};
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Port};
@@ -17,7 +14,6 @@ use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::routing::{Change, PublicUrl, Target, Upstream};
-use pico_core::server::Settings;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -25,9 +21,11 @@ const ALL: [Port; 3] = [Port::Admin, Port::Upstream, Port::Proxy];
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a node with the tenant `acme`.
-fn node(number: u16, tokens: &[Port]) -> Rig {
-    let settings = Settings { tokens: tokens.into(), agents_at_proxy: true, ..settings(number) };
-    let mut rig = managed(Rig::with(2, settings).with_history());
+fn node(number: usize, tokens: &[Port]) -> Rig {
+    let mut rig = managed(Rig::numbered(number, 2, |config| {
+        config.token_ports = tokens.into();
+        config.agents_on_proxy_port = true;
+    }));
     ok(&mut rig, "PUT /tenants/acme", "");
     rig
 }
@@ -52,7 +50,7 @@ pub(super) fn call_as(rig: &mut Rig, token: &str, line: &str, body: &str) -> (u1
 fn send_as(rig: &mut Rig, token: &str, line: &str, body: &str) -> At {
     let at = rig.accept(0, Port::Admin);
     let headers = format!("authorization: Bearer {token}\r\ncontent-length: {}", body.len());
-    let head = format!("{line} HTTP/1.1\r\nhost: n\r\n{headers}");
+    let head = format!("{line} HTTP/1.1\r\nhost: localhost\r\n{headers}");
     rig.receive(at, format!("{head}\r\n\r\n{body}").as_bytes());
     at
 }
@@ -76,7 +74,7 @@ fn is_open(rig: &mut Rig, agent: &mut Agent) -> bool {
 
 fn handshake(rig: &mut Rig, port: Port, endpoint: &str, token: &str) -> At {
     let request = format!(
-        "GET /pico/v1/listener/{endpoint} HTTP/1.1\r\nHost: n\r\nUpgrade: websocket\r\n\
+        "GET /pico/v1/listener/{endpoint} HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\n\
          Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\nAuthorization: Bearer {token}\r\n\
          Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n"
     );
@@ -103,7 +101,7 @@ pub(super) fn register(rig: &mut Rig, endpoint: &str, token: &str) -> u16 {
 
 fn request(token: &str) -> String {
     let headers = format!("x-pico-endpoint: acme\r\nauthorization: Bearer {token}");
-    format!("GET /tenants/acme HTTP/1.1\r\nhost: n\r\n{headers}\r\n\r\n")
+    format!("GET /tenants/acme HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n")
 }
 
 fn manage(rig: &mut Rig, token: &str) -> u16 {
@@ -135,8 +133,12 @@ fn credential_allows_only_its_endpoints_and_its_scope() {
 #[test]
 fn credential_reaches_below_no_name_of_another_tenant() {
     let (public_url, tokens) = (PublicUrl::parse("https://*.pico.test"), ALL.into());
-    let settings = Settings { public_url, tokens, agents_at_proxy: true, ..settings(0) };
-    let (rig, flat) = (&mut managed(Rig::with(2, settings)), &mut node(1, &ALL));
+    let rig = &mut managed(Rig::with(2, |config| {
+        config.public_url = public_url;
+        config.token_ports = tokens;
+        config.agents_on_proxy_port = true;
+    }));
+    let flat = &mut node(1, &ALL);
     // Without a public URL, a dot has no meaning.
     let (stored, path) = create(flat, r#"{"endpoints": ["acme-x.*"]}"#);
     restore(rig, &backup(flat));
@@ -170,7 +172,7 @@ fn credential_expires_only_if_it_has_a_lifetime() {
     let ((short, _), (long, _)) = (create(rig, r#"{"lifetime": 2}"#), create(rig, ""));
     let mut agents = [online(rig, "acme-a", &short), online(rig, "acme-b", &long)];
     rig.pass(2 * SECOND);
-    set_clock(rig, UNIX + 2);
+    rig.set_clock(UNIX + 2);
     assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [false, true]);
     assert_eq!(history(rig, "acme-a"), "connected, disconnected token_expired");
     assert_eq!(register(rig, "acme-a", &short), 401);
@@ -207,12 +209,12 @@ fn extension_keeps_tunnels_open_and_survives_a_concurrent_change() {
     exchange(rig, other);
     assert_eq!(call(rig, &patch, r#"{"lifetime": 1}"#).0, 400);
     ok(rig, &patch, r#"{"lifetime": 4}"#);
-    set_clock(other, UNIX + 1);
+    other.set_clock(UNIX + 1);
     assert_eq!(ok(other, &patch, r#"{"description": "a"}"#)["expires"], UNIX + 2);
     exchange(rig, other);
     for (time, expected) in [(2, true), (4, false)] {
         rig.pass(2 * SECOND);
-        set_clock(rig, UNIX + time);
+        rig.set_clock(UNIX + time);
         assert_eq!(is_open(rig, &mut agent), expected);
     }
     ok(rig, &patch, r#"{"expires": null}"#);
@@ -231,7 +233,7 @@ fn extension_escapes_neither_the_callers_expiry_nor_a_revocation() {
     }
     ok(rig, &format!("POST /revocations?lasts=120&token={}", own.rsplit('/').next().unwrap()), "");
     for time in [0, 1_000] {
-        set_clock(rig, UNIX + time);
+        rig.set_clock(UNIX + time);
         assert_eq!(call(rig, &format!("PATCH {own}"), r#"{"expires": null}"#).0, 409);
     }
 }
@@ -246,7 +248,7 @@ fn credential_names_its_creator_and_counts_only_until_it_expires() {
     let (_, short) = create(rig, r#"{"lifetime": 1}"#);
     (0..98).for_each(|_| drop(create(rig, "")));
     assert_eq!(call_as(rig, &token, post, "").1["code"], "limit_reached");
-    set_clock(rig, UNIX + 1);
+    rig.set_clock(UNIX + 1);
     let (_, child) = call_as(rig, &token, post, "");
     assert_eq!(child["created_by"]["token_id"].as_str(), path.rsplit('/').next());
     assert_eq!(call_as(rig, &token, &format!("PATCH {short}"), r#"{"lifetime": 9}"#).0, 409);
@@ -260,7 +262,7 @@ fn expired_credential_gives_up_its_record_after_a_day() {
     let (_, oldest) = create(rig, r#"{"lifetime": 1}"#);
     (0..4_998).for_each(|_| drop(create(rig, r#"{"lifetime": 2}"#)));
     for (time, expected) in [(2, (409, 200)), (86_402, (201, 404))] {
-        set_clock(rig, UNIX + time);
+        rig.set_clock(UNIX + time);
         let (created, _) = call_as(rig, &token, "POST /tenants/acme/credentials", "");
         assert_eq!((created, call(rig, &format!("GET {oldest}"), "").0), expected);
     }
@@ -295,12 +297,12 @@ fn revocation_covers_a_credential_from_a_clock_that_was_ahead() {
     for (query, expected) in [("subject=acme", 401), ("endpoint=acme", 403)] {
         for ahead in [30, 86_400] {
             let rig = &mut node(0, &ALL);
-            set_clock(rig, UNIX + ahead);
+            rig.set_clock(UNIX + ahead);
             let (token, _) = create(rig, "");
-            set_clock(rig, UNIX);
+            rig.set_clock(UNIX);
             ok(rig, &format!("POST /revocations?{query}"), "");
             for now in [UNIX + 1, UNIX + ahead + 100] {
-                set_clock(rig, now);
+                rig.set_clock(now);
                 assert_eq!(register(rig, "acme", &token), expected, "{query} {ahead} {now}");
             }
             let (later, _) = create(rig, "");
@@ -316,7 +318,7 @@ fn only_a_temporary_revocation_lapses_and_a_corrected_clock_restores_it() {
         let (token, path) = create(rig, "");
         ok(rig, &format!("POST /revocations?subject=acme{lasts}"), "");
         for (now, expected) in [(UNIX + 20 * 366 * 86_400, afterwards), (UNIX + 1, 401)] {
-            set_clock(rig, now);
+            rig.set_clock(now);
             assert_eq!(register(rig, "acme", &token), expected, "{lasts} {now}");
             assert_eq!(ok(rig, &format!("GET {path}"), "")["revoked"], expected == 401);
         }
@@ -365,8 +367,8 @@ fn revocation_covers_credentials_that_a_tenant_creates_during_a_partition() {
         let (first, second) = (&mut node(0, &ALL), &mut node(1, &ALL));
         let (mut token, _) = create(first, r#"{"scope": "manage"}"#);
         ok(second, &format!("POST /revocations?{query}"), "");
-        set_clock(first, UNIX + 100);
-        set_clock(second, UNIX + 100);
+        first.set_clock(UNIX + 100);
+        second.set_clock(UNIX + 100);
         for _ in 0..2 {
             let at = create_as(first, &token, r#"{"scope": "manage"}"#);
             token = response(first, at).1["token"].as_str().unwrap().into();
@@ -399,9 +401,9 @@ fn credential_that_has_not_arrived_is_retried_for_a_while() {
     let ((token, _), (deleted, path)) = (create(first, ""), create(first, ""));
     ok(first, &format!("DELETE {path}"), "");
     assert_eq!(register(second, "acme", &token), 503);
-    set_clock(second, UNIX + 300);
+    second.set_clock(UNIX + 300);
     assert_eq!(register(second, "acme", &token), 401);
-    set_clock(second, UNIX);
+    second.set_clock(UNIX);
     restore(second, &backup(first));
     assert_eq!([register(second, "acme", &token), register(second, "acme", &deleted)], [101, 401]);
 }
@@ -477,7 +479,7 @@ fn deleting_a_tenant_removes_its_names_from_earlier_tokens_for_good() {
     ok(rig, "DELETE /tenants/acme", "");
     assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [false, true]);
     assert!(!is_open(rig, &mut wide));
-    set_clock(rig, UNIX + 1);
+    rig.set_clock(UNIX + 1);
     ok(rig, "PUT /tenants/acme", "");
     rig.receive(client, request("old").as_bytes());
     assert_eq!(status(rig, client), 403);
@@ -502,7 +504,7 @@ fn latest_deletion_of_a_tenant_applies_after_a_partition() {
     for method in ["DELETE", "PUT", "DELETE"] {
         ok(one, &format!("{method} /tenants/acme"), "");
     }
-    set_clock(other, UNIX + 100);
+    other.set_clock(UNIX + 100);
     ok(other, "DELETE /tenants/acme", "");
     exchange(one, other);
     sign(other, &["acme"], UNIX + 50);
@@ -511,15 +513,16 @@ fn latest_deletion_of_a_tenant_applies_after_a_partition() {
 
 #[test]
 fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_without_objects() {
-    let mut mesh = Mesh::with(&[-600, 0, 0], |config| config.management = true);
+    let mut cluster = Cluster::with_clocks(&[-600, 0, 0], |_| {});
     let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();
-    mesh.nodes[0].write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
-    let (_, problems) = mesh.request(0, "GET /status/problems");
+    cluster.nodes[0]
+        .write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
+    let (_, problems) = cluster.request(0, "GET /status/problems");
     let mut problems = problems["problems"].as_array().unwrap().iter();
     assert_eq!(problems.find(|it| it["kind"] == "objects_not_enforced").unwrap()["total"], 2);
-    assert_eq!(mesh.request(0, "DELETE /tenants/acme").0, 200);
-    let deleted = mesh.nodes[0].node.snapshot().registry.tenants.get("acme").unwrap().deleted_at;
-    assert!(deleted.cast_signed() >= mesh.unix() - 1);
+    assert_eq!(cluster.request(0, "DELETE /tenants/acme").0, 200);
+    let deleted = cluster.nodes[0].node.snapshot().registry.tenants.get("acme").unwrap().deleted_at;
+    assert!(deleted.cast_signed() >= cluster.unix() - 1);
 }
 
 #[test]
@@ -557,9 +560,11 @@ fn tunnel_limit_lets_an_agent_replace_only_an_unresponsive_tunnel() {
 
 #[test]
 fn shortcut_takes_no_tunnel_of_a_tenants_limit() {
-    let settings = Settings { tokens: vec![Port::Admin], shortcut_requests: 3, ..settings(0) };
-    let field = format!("-\r\nX-Pico-Shortcut: {:016x} {:016x}", settings.boot.0, 99);
-    let rig = &mut managed(Rig::with(2, settings));
+    let field = format!("-\r\nX-Pico-Shortcut: {:016x} {:016x}", instance_id(0).0, 99);
+    let rig = &mut managed(Rig::with(2, |config| {
+        config.token_ports = vec![Port::Admin];
+        config.shortcut_requests = 3;
+    }));
     for (limits, expected) in [("endpoints", 101), ("tunnels", 429)] {
         ok(rig, "PUT /tenants/acme", &format!(r#"{{"limits": {{"{limits}": 1}}}}"#));
         let shortcut = handshake(rig, Port::Upstream, "acme", &field);
@@ -585,7 +590,7 @@ fn last_use_follows_a_tunnel_without_further_writes() {
         for _ in 0..seconds / 5 {
             rig.pass(5 * SECOND);
             unix += 5;
-            set_clock(rig, unix);
+            rig.set_clock(unix);
             agent.pump(rig);
             if has_client {
                 rig.receive(conn, request(&client).as_bytes());

@@ -1,9 +1,9 @@
 //! Claims, DNS checks and the status of managed domains (`spec/domains.md`). The tests play DNS.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{response, settings};
 use crate::server::kit::Rig;
-use crate::server::management_kit::{UNIX, call, exchange, managed, ok, send, set_clock};
+use crate::server::kit::admin::response;
+use crate::server::management_kit::{UNIX, call, exchange, managed, ok, send};
 use crate::server::snapshot::{Site, rules};
 use pico_core::auth::Grant;
 use pico_core::host::{Address, Port};
@@ -13,7 +13,6 @@ use pico_core::internal::server::ToControlPlane;
 use pico_core::internal::{Principal, Role};
 use pico_core::node::{DomainLookup, DomainRecords, DriverRequest, Message};
 use pico_core::routing::PublicUrl;
-use pico_core::server::Settings;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +23,12 @@ const PUT: &str = "PUT /domains/shop.example.org";
 const DELETE: &str = "DELETE /domains/shop.example.org";
 
 /// Returns a node for `*.pico.test` with the tenants `acme` and `bob`.
-pub(crate) fn public_node(number: u16) -> Rig {
+pub(crate) fn public_node(number: usize) -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.test");
-    let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(number) };
-    let mut rig = managed(Rig::with(2, settings));
+    let mut rig = managed(Rig::numbered(number, 2, |config| {
+        config.token_ports = vec![Port::Admin];
+        config.public_url = public_url;
+    }));
     ok(&mut rig, "PUT /tenants/acme", "");
     ok(&mut rig, "PUT /tenants/bob", "");
     rig
@@ -169,7 +170,7 @@ fn claim_neither_blocks_nor_replaces_nor_reveals_another_tenants_domain() {
         let body = if line.starts_with('P') { to("bob") } else { String::new() };
         assert_eq!(call_as(rig, "bob", line, &body), call_as(unused, "bob", line, &body));
     }
-    set_clock(rig, UNIX - 10);
+    rig.set_clock(UNIX - 10);
     resolve(rig, &alias("bob.pico.test"));
     assert_eq!(call_as(rig, "bob", GET, "").1["status"], "failed");
     assert_eq!(routed(rig), "acme");
@@ -193,7 +194,7 @@ fn concurrent_proof_undoes_no_deletion_or_change() {
         } else {
             ok(other, line, "");
         }
-        set_clock(one, UNIX + 100);
+        one.set_clock(UNIX + 100);
         resolve(one, &alias("acme.pico.test"));
         assert_eq!(routed(one), "acme");
         exchange(one, other);
@@ -269,7 +270,7 @@ fn certificate_is_wanted_from_when_dns_leads_to_the_cluster_until_the_deletion()
     let grant = rig.grant.clone();
     let site = &mut Site::on(rig, &[]);
     site.rig.grant = grant;
-    set_clock(&mut site.rig, UNIX);
+    site.rig.set_clock(UNIX);
     site.settle();
     for (answer, status, wanted) in [
         (address(2), "pending", 0),

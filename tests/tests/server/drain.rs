@@ -2,18 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig, default_config, join_cluster};
 use pico_core::host::Port;
 use pico_core::http2::PREFACE;
 use pico_core::log_event::LogEvent;
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 fn delay() -> Duration {
-    Settings::default().drain_delay
+    default_config(0).drain_delay
 }
 
 /// Returns `span` minus one millisecond.
@@ -35,7 +34,7 @@ fn pass(rig: &mut Rig, agent: &mut Agent, span: Duration) {
 
 #[test]
 fn new_requests_are_served_during_the_drain_delay() {
-    let mut rig = Rig::new(2);
+    let mut rig = Rig::member(2);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.drain();
     agent.pump(&mut rig);
@@ -60,11 +59,11 @@ fn new_requests_are_served_during_the_drain_delay() {
 
 #[test]
 fn new_requests_extend_the_drain_delay_up_to_half_the_grace_period() {
-    let mut rig = Rig::new(1);
+    let mut rig = Rig::member(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.drain();
     let step = delay() / 2;
-    let half = Settings::default().grace_period / 2;
+    let half = default_config(0).grace_period / 2;
     let mut served = Duration::ZERO;
     loop {
         pass(&mut rig, &mut agent, step);
@@ -87,7 +86,7 @@ fn new_requests_extend_the_drain_delay_up_to_half_the_grace_period() {
 
 #[test]
 fn readiness_check_fails_as_soon_as_a_drain_starts() {
-    let mut rig = Rig::new(2);
+    let mut rig = Rig::member(2);
     let ready = "GET /ready HTTP/1.1\r\nHost: x\r\n\r\n";
     for (drained, status) in [(false, "200"), (true, "503")] {
         if drained {
@@ -102,7 +101,7 @@ fn readiness_check_fails_as_soon_as_a_drain_starts() {
 
 #[test]
 fn drain_waits_for_calls_in_flight_on_all_workers() {
-    let mut rig = Rig::new(3);
+    let mut rig = Rig::member(3);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let clients = [rig.ask(1, GET), rig.ask(2, GET)];
     let calls = [agent.called(&mut rig).0, agent.called(&mut rig).0];
@@ -125,7 +124,7 @@ fn drain_waits_for_calls_in_flight_on_all_workers() {
 
 #[test]
 fn drain_serves_connections_in_the_accept_queue() {
-    let mut rig = Rig::new(2);
+    let mut rig = Rig::member(2);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.crowded = true;
     rig.drain();
@@ -146,7 +145,10 @@ fn drain_serves_connections_in_the_accept_queue() {
 fn drain_aborts_and_logs_unfinished_calls_after_the_grace_period() {
     // Use a grace period that is shorter than the response timeout.
     let patience = Limits::default().response_timeout / 2;
-    let mut rig = Rig::with(2, Settings { grace_period: patience, ..Settings::default() });
+    let mut rig = Rig::with(2, |config| {
+        join_cluster(config);
+        config.grace_period = patience;
+    });
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(1, GET);
     let (stream, _) = agent.called(&mut rig);
@@ -173,7 +175,7 @@ fn drain_aborts_and_logs_unfinished_calls_after_the_grace_period() {
 
 #[test]
 fn new_tunnel_is_refused_during_a_drain() {
-    let mut rig = Rig::new(1);
+    let mut rig = Rig::member(1);
     rig.drain();
     let late = rig.accept(0, Port::Upstream);
     let ask = "GET /pico/v1/listener/a HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\n\
@@ -187,7 +189,7 @@ fn new_tunnel_is_refused_during_a_drain() {
 
 #[test]
 fn idle_node_finishes_draining_after_the_drain_delay() {
-    let mut rig = Rig::new(2);
+    let mut rig = Rig::member(2);
     rig.drain();
     rig.pass(just_before(delay()));
     assert!(!rig.is_done());
@@ -197,7 +199,7 @@ fn idle_node_finishes_draining_after_the_drain_delay() {
 
 #[test]
 fn responses_have_connection_close_as_soon_as_a_drain_starts() {
-    let mut rig = Rig::new(1);
+    let mut rig = Rig::member(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let (idle, asking) = (rig.accept(0, Port::Proxy), rig.ask(0, GET));
     let (stream, _) = agent.called(&mut rig);
@@ -218,7 +220,7 @@ fn draining_node_sends_http2_goaway_when_idle_or_after_a_timeout() {
     const GOAWAY: &str = "\0\0\x08\x07\0\0\0\0\0";
     let patience = Limits::default().linger_timeout;
     for (answered, due) in [(true, patience / 8), (false, patience)] {
-        let mut rig = Rig::new(1);
+        let mut rig = Rig::member(1);
         let mut agent = Agent::online(&mut rig, 0, "a");
         rig.drain();
         let client = rig.accept(0, Port::Proxy);
@@ -234,4 +236,31 @@ fn draining_node_sends_http2_goaway_when_idle_or_after_a_timeout() {
         rig.pass(Duration::from_millis(1));
         assert!(rig.text(client).contains(GOAWAY));
     }
+}
+
+#[test]
+fn single_server_keeps_its_agents_and_closes_its_ports_after_one_second() {
+    let mut rig = Rig::new(2);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    rig.drain();
+    pass(&mut rig, &mut agent, just_before(Duration::from_secs(1)));
+    assert!(!agent.peer_drains, "the agent has nowhere to move");
+    assert_eq!(rig.unlistened, []);
+    rig.pass(Duration::from_millis(1));
+    assert!(rig.unlistened.contains(&(1, Port::Proxy)));
+}
+
+#[test]
+fn single_server_keeps_its_ports_open_during_a_long_request() {
+    let mut rig = Rig::new(2);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    let client = rig.ask(1, GET);
+    let (stream, _) = agent.called(&mut rig);
+    rig.drain();
+    pass(&mut rig, &mut agent, delay() * 2);
+    assert_eq!(rig.unlistened, []);
+    agent.respond(&mut rig, stream, &[], true);
+    assert!(rig.text(client).starts_with("HTTP/1.1 200 "));
+    pass(&mut rig, &mut agent, delay());
+    assert!(rig.is_done());
 }

@@ -3,7 +3,7 @@
 
 use crate::server::inherit::{PASSWORD, node, set_file, visit, warns};
 use crate::server::kit::{Agent, Rig};
-use crate::server::management_kit::ok;
+use crate::server::management_kit::{managed, ok};
 use crate::server::tcp_tokens::tcp_agent;
 use pico_core::event::Restriction;
 use pico_core::host::Port;
@@ -127,7 +127,10 @@ fn refusal_names_the_rule_and_the_key() {
         (r#"{"methods": "PUT"}"#, "methods"),
         (PASSWORD, "users"),
     ] {
-        let rig = &mut node(SecurityLevel::Two, &[]);
+        // As in a program that embeds a node.
+        let rig =
+            node(SecurityLevel::Two, &[]).reconfigured(|config| config.log_refused_keys = false);
+        let rig = &mut managed(rig);
         online(rig, "");
         ok(rig, "PUT /rules/acme-*", wide);
         ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);

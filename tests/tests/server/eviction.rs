@@ -3,7 +3,6 @@
 use crate::server::kit::{Agent, At, Rig, data};
 use pico_core::host::Port;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Creates a node with one agent and capacity for `clients` client connections.
 fn node(clients: usize) -> (Rig, Agent) {
     let limits = Arc::new(Limits { connections: clients + 1, ..Limits::default() });
-    let mut rig = Rig::with(1, Settings { limits, ..Settings::default() });
+    let mut rig = Rig::with(1, |config| config.limits = limits);
     let agent = Agent::online(&mut rig, 0, "a");
     (rig, agent)
 }

@@ -3,23 +3,19 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::stream_events::{GET, POST, body, credit, status};
-use crate::server::kit::{Agent, Cluster, Rig, data, instance_id};
+use crate::server::kit::{Agent, Cluster, Rig, data};
 use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::Port;
 use pico_core::id::StreamId;
+use pico_core::node::NodeConfig;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Settings;
 use std::sync::Arc;
 
 const STREAMS: usize = 2;
 
-fn settings(limits: Limits) -> Settings {
-    Settings { limits: Arc::new(limits), ..Settings::default() }
-}
-
-fn narrow() -> Settings {
-    settings(Limits { streams: STREAMS, ..Limits::default() })
+fn narrow(config: &mut NodeConfig) {
+    config.limits = Arc::new(Limits { streams: STREAMS, ..Limits::default() });
 }
 
 /// Redirects a sample request to another endpoint.
@@ -42,7 +38,7 @@ fn links_up(c: &Cluster) -> u64 {
 
 #[test]
 fn extra_links_open_when_links_are_full_and_close_when_idle() {
-    let mut c = Cluster::with(&[1, 1], &narrow());
+    let mut c = Cluster::with(&[1, 1], narrow);
     let modest = c.agent(1, 0, "modest");
     let mut held = Vec::new();
     for name in ["a", "b", "c"] {
@@ -51,6 +47,9 @@ fn extra_links_open_when_links_are_full_and_close_when_idle() {
             held.push((c.ask(0, 0, &to(name, GET)), agent, c.called(agent).0));
         }
         let excess = c.ask(0, 0, &to(name, GET));
+        // Each of the two nodes waits for another upstream.
+        c.await_routes();
+        c.await_routes();
         assert_eq!(status(&mut c, excess), 503, "the endpoint's own tunnel is full");
         assert_served(&mut c, modest, "modest");
     }
@@ -73,9 +72,11 @@ fn extra_links_open_when_links_are_full_and_close_when_idle() {
 
 #[test]
 fn queued_calls_get_enough_links_whichever_node_has_the_lower_stream_limit() {
-    for limits in [[narrow(), Settings::default()], [Settings::default(), narrow()]] {
-        let rig = |(at, settings)| Rig::with(1, Settings { boot: instance_id(at), ..settings });
-        let mut c = Cluster::of(limits.into_iter().enumerate().map(rig).collect());
+    for narrow_node in [0, 1] {
+        let rig = |node| {
+            Rig::numbered(node, 1, if node == narrow_node { narrow } else { |_: &mut _| {} })
+        };
+        let mut c = Cluster::of(vec![rig(0), rig(1)]);
         let names: Vec<_> = (0..5 * STREAMS).map(|at| format!("e{at}")).collect();
         let agents: Vec<_> = names.iter().map(|name| c.agent(1, 0, name)).collect();
         // All requests arrive before the first dial completes.
@@ -101,7 +102,7 @@ fn queued_calls_get_enough_links_whichever_node_has_the_lower_stream_limit() {
 
 #[test]
 fn a_broken_link_affects_only_its_own_calls() {
-    let mut c = Cluster::with(&[1, 1], &narrow());
+    let mut c = Cluster::with(&[1, 1], narrow);
     let (greedy, modest) = (c.agent(1, 0, "a"), c.agent(1, 0, "modest"));
     c.asks(STREAMS, POST);
     let client = c.ask(0, 0, &to("modest", GET));
@@ -119,7 +120,7 @@ fn answered_but_unread_uploads_do_not_use_up_link_streams() {
     // The link's window is larger than the agent's, so a whole upload fits only the former.
     let window_bytes = 2 * Limits::default().window_bytes;
     let limits = Limits { streams: STREAMS, window_bytes, ..Limits::default() };
-    let mut c = Cluster::with(&[1, 1], &settings(limits));
+    let mut c = Cluster::with(&[1, 1], |config| config.limits = Arc::new(limits.clone()));
     let modest = c.agent(1, 0, "modest");
     for name in ["a", "b", "c"] {
         let agent = c.agent(1, 0, name);
@@ -194,7 +195,7 @@ fn stalled_uploads_of_one_endpoint_leave_window_growth_for_another() {
     // The growth budget suffices for four windows of the maximum size.
     let (window_bytes_max, tunnel_bytes) = (5 * window, 16 * window);
     let limits = Limits { streams, window_bytes_max, tunnel_bytes, ..Limits::default() };
-    let mut c = Cluster::with(&[1, 1], &settings(limits));
+    let mut c = Cluster::with(&[1, 1], |config| config.limits = Arc::new(limits.clone()));
     let (greedy, modest) = (c.agent(1, 0, "a"), c.agent(1, 0, "modest"));
     let held: Vec<_> = (0..6).map(|_| stalled_upload(&mut c, greedy, "a")).collect();
     assert!(held[5] + window < held[0], "the endpoint has used up its share: {held:?}");
@@ -204,7 +205,7 @@ fn stalled_uploads_of_one_endpoint_leave_window_growth_for_another() {
 
 #[test]
 fn token_flood_for_other_endpoints_does_not_block_token_verification() {
-    let mut rig = Rig::with(1, Settings { tokens: vec![Port::Proxy], ..Settings::default() });
+    let mut rig = Rig::with(1, |config| config.token_ports = vec![Port::Proxy]);
     let endpoints = vec![EndpointPattern::parse("modest").unwrap()];
     let lasts = std::time::Duration::from_mins(1);
     rig.grant = Some(Grant { endpoints, lasts, ..Grant::default() });

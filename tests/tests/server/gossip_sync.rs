@@ -6,26 +6,29 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::server::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig, default_config, join_cluster};
 use bytes::BytesMut;
 use pico_core::gossip::wire::{self, Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State};
 use pico_core::host::Port;
 use pico_core::id::InstanceId;
-use pico_core::server::Settings;
+use pico_core::node::NodeConfig;
 use pico_core::{Instant, Limits};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LINK: &str = "GET /pico/v1/node HTTP/1.1\r\nHost: n\r\nConnection: upgrade\r\n\
+const LINK: &str = "GET /pico/v1/node HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\n\
     Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
     X-Pico-Node: 00000000000000ff\r\n\r\n";
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
-fn limited(limits: Limits) -> Settings {
-    Settings { boot: InstanceId(1), limits: Arc::new(limits), ..Settings::default() }
+fn limited(limits: Limits) -> impl Fn(&mut NodeConfig) + use<> {
+    move |config| {
+        join_cluster(config);
+        config.limits = Arc::new(limits.clone());
+    }
 }
 
 fn packet(from: u64, messages: &[Message]) -> BytesMut {
@@ -41,7 +44,8 @@ fn packet(from: u64, messages: &[Message]) -> BytesMut {
 fn question() -> (String, Vec<u8>) {
     let body = packet(9, &[Message::Ping { seq: 1, target: InstanceId(1) }]).to_vec();
     let length = body.len();
-    let head = format!("POST /pico/v1/gossip HTTP/1.1\r\nHost: n\r\nContent-Length: {length}\r\n");
+    let head =
+        format!("POST /pico/v1/gossip HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n");
     (head + "\r\n", body)
 }
 
@@ -65,12 +69,12 @@ fn begin(rig: &mut Rig) -> At {
 
 #[test]
 fn draining_node_answers_gossip_syncs_but_refuses_new_links() {
-    let mut rig = Rig::among(1, limited(Limits::default()));
+    let mut rig = Rig::with(1, limited(Limits::default()));
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
     let (stream, _) = agent.called(&mut rig);
     rig.drain();
-    rig.pass(Settings::default().drain_delay);
+    rig.pass(default_config(0).drain_delay);
     for _ in 0..3 {
         let (at, text) = consult(&mut rig);
         assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
@@ -122,8 +126,11 @@ fn acknowledge(rig: &mut Rig, instance: u64, there: SocketAddr) {
 
 #[test]
 fn leaving_node_answers_gossip_syncs_until_a_peer_acknowledges_its_departure() {
-    let settings = Settings { drain_delay: Duration::ZERO, ..limited(Limits::default()) };
-    let mut rig = Rig::among(2, settings);
+    let mut rig = Rig::with(2, |config| {
+        limited(Limits::default())(config);
+        config.drain_delay = Duration::ZERO;
+        config.is_drain_delay_set = true;
+    });
     let there: SocketAddr = "10.0.0.7:8004".parse().unwrap();
     meet(&mut rig, 7, "other", there);
     let (slow, silent) = (begin(&mut rig), rig.accept(0, Port::Gossip));
@@ -157,7 +164,7 @@ fn leaving_node_answers_gossip_syncs_until_a_peer_acknowledges_its_departure() {
 #[test]
 fn concurrent_gossip_syncs_are_limited() {
     let limits = Limits { consults: 3, ..Limits::default() };
-    let mut rig = Rig::among(1, limited(limits));
+    let mut rig = Rig::with(1, limited(limits));
     let open: Vec<At> = (0..3).map(|_| begin(&mut rig)).collect();
     let (_, text) = consult(&mut rig);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"overloaded\""), "{text}");
@@ -172,7 +179,7 @@ fn concurrent_gossip_syncs_are_limited() {
 
 #[test]
 fn unfinished_gossip_sync_times_out() {
-    let mut rig = Rig::among(1, limited(Limits { consults: 1, ..Limits::default() }));
+    let mut rig = Rig::with(1, limited(Limits { consults: 1, ..Limits::default() }));
     let slow = begin(&mut rig);
     for _ in 0..9 {
         rig.pass(Duration::from_secs(1));
@@ -188,7 +195,7 @@ fn unfinished_gossip_sync_times_out() {
 #[test]
 fn full_node_answers_gossip_syncs_if_filled_by_clients_but_not_by_agents() {
     for (port, answer) in [(Port::Proxy, "HTTP/1.1 200 "), (Port::Upstream, "\"overloaded\"")] {
-        let mut rig = Rig::among(1, limited(Limits { connections: 1, ..Limits::default() }));
+        let mut rig = Rig::with(1, limited(Limits { connections: 1, ..Limits::default() }));
         let busy = rig.accept(0, port);
         rig.receive(busy, b"GET ");
         let (_, text) = consult(&mut rig);
@@ -198,13 +205,13 @@ fn full_node_answers_gossip_syncs_if_filled_by_clients_but_not_by_agents() {
 
 #[test]
 fn duplicate_node_id_does_not_abort_a_drain() {
-    let mut rig = Rig::among(1, limited(Limits::default()));
+    let mut rig = Rig::with(1, limited(Limits::default()));
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
     let (stream, _) = agent.called(&mut rig);
     rig.drain();
     let there: SocketAddr = "10.0.0.7:8004".parse().unwrap();
-    meet(&mut rig, 7, "pico", there);
+    meet(&mut rig, 7, "n0", there);
     acknowledge(&mut rig, 7, there);
     let told = |event: &pico_core::log_event::LogEvent| {
         matches!(event, pico_core::log_event::LogEvent::Namesake { .. })
@@ -219,7 +226,7 @@ fn duplicate_node_id_does_not_abort_a_drain() {
 #[test]
 fn node_waits_for_routes_after_a_process_stall_even_with_an_early_tick() {
     for early in [false, true] {
-        let mut rig = Rig::among(1, limited(Limits::default()));
+        let mut rig = Rig::with(1, limited(Limits::default()));
         meet(&mut rig, 7, "other", "10.0.0.7:8004".parse().unwrap());
         rig.pass(Duration::from_secs(1));
         let due = rig.deadline().unwrap();

@@ -5,7 +5,6 @@
 use crate::server::kit::{Agent, Rig};
 use pico_core::UnixTime;
 use pico_core::host::{Input, Port};
-use pico_core::server::Settings;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
@@ -106,8 +105,10 @@ fn client_cert_header_carries_the_presented_certificate_and_cannot_be_forged() {
         (false, Vec::new(), Some("shown"), Some(":Zm9yZ2Vk:")),
     ] {
         let ours = client_cert && trusted_proxies.is_empty();
-        let mut rig =
-            Rig::with(1, Settings { client_cert, trusted_proxies, ..Settings::default() });
+        let mut rig = Rig::with(1, |config| {
+            config.forward_client_cert = client_cert;
+            config.trusted_proxies = trusted_proxies;
+        });
         let mut agent = Agent::online(&mut rig, 0, "a");
         let client = rig.accept(0, Port::Proxy);
         let certificate = shown.map(Into::into);
@@ -128,8 +129,8 @@ fn client_cert_header_carries_the_presented_certificate_and_cannot_be_forged() {
 fn forwarded_for_can_name_only_the_client_of_a_trusted_proxy() {
     let trusted_proxies =
         ["192.0.2.0/24", "10.0.0.0/8", "127.0.0.0/8"].map(|it| it.parse().unwrap());
-    let settings = Settings { trusted_proxies: trusted_proxies.into(), ..Settings::default() };
-    let mut rig = Rig::with(1, settings).reconfigured(|config| {
+    let mut rig = Rig::with(1, |config| {
+        config.trusted_proxies = trusted_proxies.into();
         config.forwards_only_client = true;
     });
     let mut agent = Agent::online(&mut rig, 0, "a");

@@ -1,12 +1,14 @@
 //! Routing around paused and unhealthy agents and failing services.
 
-use crate::server::cluster_queries::settings;
 use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig};
 use crate::server::problems::problems;
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::{Fields, ResponseHead};
+use pico_core::host::Port;
+use pico_core::internal::server::ToControlPlane;
+use pico_core::node::Message;
 use pico_core::rpc::{self, Reset, StreamEvent};
 use std::time::Duration;
 
@@ -178,9 +180,12 @@ fn a_paused_or_unhealthy_agent_is_chosen_only_if_no_other_is_available() {
 
 /// Returns a node that has two agents for one endpoint, and that serves the list of problems.
 fn two_replicas() -> Cluster {
-    let mut c = Cluster::of(vec![Rig::with(1, settings(0)).with_details()]);
-    c.online(0, 0, "a");
-    c.online(0, 0, "a");
+    let mut c = Cluster::new(&[1]);
+    for instance in ["0000000000000002", "0000000000000004"] {
+        let header = [("X-Pico-Agent", instance)];
+        let agent = Agent::open(&mut c.nodes[0], 0, Port::Upstream, "/pico/v1/listener/a", header);
+        c.agents.push((0, agent));
+    }
     c.settle();
     c
 }
@@ -249,8 +254,12 @@ fn flapping_agent_causes_few_route_updates_and_its_last_state_wins() {
     for paused in [true, false].repeat(50) {
         agent.tell(&mut rig, rpc::Input::Paused(paused));
     }
+    let is_update =
+        |message: &Message| !matches!(message, Message::ControlPlane(ToControlPlane::History(_)));
+    rig.unheard.retain(is_update);
     assert_eq!(rig.unheard.len(), 1);
     rig.pass(Duration::from_secs(1));
+    rig.unheard.retain(is_update);
     assert_eq!(rig.unheard.len(), 2);
     assert!(format!("{:?}", rig.unheard[1]).contains("Available"));
 }

@@ -2,26 +2,27 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::history_kit::story;
-use crate::server::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig, join_cluster};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::ToWorker;
 use pico_core::node::Message;
 use pico_core::rpc;
-use pico_core::server::Settings;
 use serde_json::Value;
 use std::time::Duration;
 
 fn rig(tokens: Vec<Port>) -> Rig {
-    let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
-    let settings = Settings { write, tokens, agents_at_proxy: true, ..Settings::default() };
-    Rig::with(2, settings).with_details().with_history()
+    Rig::with(2, |config| {
+        join_cluster(config);
+        config.token_ports = tokens;
+        config.agents_on_proxy_port = true;
+    })
 }
 
 fn get(rig: &mut Rig, path: &str) -> Value {
     let at = rig.accept(0, Port::Admin);
-    rig.receive(at, format!("GET {path} HTTP/1.1\r\nHost: n\r\n\r\n").as_bytes());
+    rig.receive(at, format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes());
     serde_json::from_str(rig.text(at).split_once("\r\n\r\n").unwrap().1).unwrap()
 }
 
@@ -62,7 +63,7 @@ fn unauthorized_registrations_are_not_recorded_in_the_endpoint_history() {
         let mut rig = rig(vec![Port::Upstream]);
         let register = |rig: &mut Rig, authorization: &str| {
             let request = format!(
-                "GET /pico/v1/listener/a HTTP/1.1\r\nHost: n\r\nUpgrade: websocket\r\n\
+                "GET /pico/v1/listener/a HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\n\
                  Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n{authorization}\
                  Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\
                  Sec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n"

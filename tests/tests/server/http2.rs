@@ -8,7 +8,6 @@ use pico_core::head::RequestHead;
 use pico_core::host::{Host as _, Port};
 use pico_core::http2::PREFACE;
 use pico_core::log_event::LogEvent;
-use pico_core::server::Settings;
 use std::time::Duration;
 
 type List<'a> = &'a [(&'a str, &'a str)];
@@ -40,7 +39,7 @@ fn data(bytes: &[u8], end: bool) -> Vec<u8> {
 }
 
 fn connect() -> (Rig, Agent, At) {
-    let mut rig = Rig::with(1, Settings { log_requests: true, ..Settings::default() });
+    let mut rig = Rig::new(1);
     let agent = Agent::online(&mut rig, 0, "a");
     let client = rig.accept(0, Port::Proxy);
     rig.receive(client, &[PREFACE, &frame(4, 0, 0, &[])].concat());

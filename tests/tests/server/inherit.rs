@@ -1,10 +1,8 @@
 //! Restrictions add up: the rule key `inherit` (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
-use crate::server::kit::{Agent, Rig, gossip_settings};
+use crate::server::kit::{Agent, Rig, address, gossip_settings};
 use crate::server::management_kit::{call, exchange, managed, ok};
-use crate::server::mesh::address;
 use bytes::BytesMut;
 use pico_core::Seed;
 use pico_core::endpoints::{EndpointPattern, Rules};
@@ -15,7 +13,6 @@ use pico_core::internal::rules::RuleKeys;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{Message, SecurityLevel};
 use pico_core::routing::Hosts;
-use pico_core::server::Settings;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -30,7 +27,7 @@ pub(crate) const ADMITTED: u16 = 502;
 /// Returns a node on which the admin port and `ports` require tokens. Any token covers `acme*`.
 pub(crate) fn node(level: SecurityLevel, ports: &[Port]) -> Rig {
     let tokens = [ports, &[Port::Admin]].concat();
-    let rig = Rig::with(1, Settings { tokens, ..settings(0) });
+    let rig = Rig::with(1, |config| config.token_ports = tokens);
     let mut rig = managed(rig.reconfigured(|config| config.security_level = level));
     rig.grant.as_mut().unwrap().endpoints = vec![EndpointPattern::parse("acme*").unwrap()];
     rig
@@ -219,10 +216,10 @@ fn older_entry_node_reaches_no_endpoint_that_depends_on_inherit() {
 #[test]
 fn inherit_is_not_added_while_an_older_node_is_live() {
     for (level, expected) in [(SecurityLevel::One, 200), (SecurityLevel::Two, 409)] {
-        let rig = Rig::among(1, Settings { tokens: vec![Port::Admin], ..settings(0) });
+        let rig = Rig::with(1, |config| config.token_ports = vec![Port::Admin]);
         let rig = &mut managed(rig.reconfigured(|config| config.security_level = level));
         ok(rig, "PUT /rules/acme-*", r#"{"deny-networks": "10.0.0.1", "inherit": false}"#);
-        let mut older = gossip_settings("n1", settings(1).boot, address(1));
+        let mut older = gossip_settings(1);
         older.notes = vec![(METADATA_PROGRAM, "0.1.4".into())];
         let older = gossip::Machine::new(rig.now, older, &Seed::from_u64(1)).me().clone();
         let mut hello = BytesMut::new();

@@ -3,24 +3,25 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::http2::{frame, request};
-use crate::server::mesh::{Mesh, address};
-use pico_core::Machine as _;
-use pico_core::host::{Fault, Input, Port};
+use crate::server::kit::{Cluster, address};
+use pico_core::host::{Fault, Port};
 use pico_core::http2::PREFACE;
 use pico_core::log_event::JoinError;
 use serde_json::json;
 use std::net::SocketAddr;
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 /// Starts `count` nodes. The seed of the first one resolves to `found`.
-pub(crate) fn joining(count: usize, found: &[SocketAddr], fault: Fault) -> Mesh {
-    let mut mesh = Mesh::with(&vec![0; count], |node| {
+pub(crate) fn joining(count: usize, found: &[SocketAddr], fault: Fault) -> Cluster {
+    let mut cluster = Cluster::with_clocks(&vec![0; count], |node| {
         node.seeds = vec![("seed".into(), 1)];
     });
-    let rig = &mut mesh.nodes[0];
-    rig.node.handle(rig.now, Input::Resolved { ask: rig.lookups[0], result: Ok(found.into()) });
-    mesh.fault = fault;
-    mesh.pass(5);
-    mesh
+    cluster.nodes[0].resolve(|_| Ok(found.into()));
+    cluster.fault = Some(fault);
+    cluster.pass(SECOND * 5);
+    cluster
 }
 
 #[test]
@@ -30,18 +31,18 @@ fn a_node_that_cannot_join_reports_why() {
         (&[address(0), address(1)], Fault::Refused, JoinError::Silent(Fault::Refused)),
         (&[address(1)], Fault::Reset, JoinError::Other),
     ] {
-        let mut mesh = joining(1, found, fault);
-        let health = mesh.request(0, "GET /status/cluster").1["nodes"][0]["health"].take();
+        let mut cluster = joining(1, found, fault);
+        let health = cluster.request(0, "GET /status/cluster").1["nodes"][0]["health"].take();
         assert_eq!(health["join_failures"], json!([format!("seed:1: {why}")]));
-        assert_eq!(mesh.metric(0, "pico_isolated"), 1);
-        let (_, receipt) = mesh.request(0, "POST /revocations?subject=ann");
+        assert_eq!(cluster.metric(0, "pico_isolated"), 1);
+        let (_, receipt) = cluster.request(0, "POST /revocations?subject=ann");
         assert_eq!(receipt["warning_codes"][0], "node_isolated", "{receipt}");
     }
 }
 
 #[test]
 fn a_node_without_seeds_other_than_itself_is_not_isolated() {
-    assert_eq!(Mesh::new(&[0]).metric(0, "pico_isolated"), 0);
+    assert_eq!(Cluster::with_clocks(&[0], |_| {}).metric(0, "pico_isolated"), 0);
     for found in [&[address(0)][..], &[address(0), "[2001:db8::1]:1".parse().unwrap()]] {
         assert_eq!(joining(1, found, Fault::Refused).metric(0, "pico_isolated"), 0);
     }
@@ -50,44 +51,43 @@ fn a_node_without_seeds_other_than_itself_is_not_isolated() {
 #[test]
 fn the_last_node_is_isolated_unless_its_peer_left_gracefully() {
     for is_graceful in [false, true] {
-        let mut mesh = joining(2, &[address(1)], Fault::Refused);
-        assert_eq!(mesh.metric(0, "pico_isolated"), 0);
+        let mut cluster = joining(2, &[address(1)], Fault::Refused);
+        assert_eq!(cluster.metric(0, "pico_isolated"), 0);
         if is_graceful {
-            mesh.nodes[1].drain();
+            cluster.nodes[1].drain();
         } else {
-            mesh.nodes.pop();
+            cluster.kill(1);
         }
-        mesh.pass(40);
-        assert_eq!(mesh.metric(0, "pico_isolated"), i64::from(!is_graceful));
+        cluster.pass(SECOND * 40);
+        assert_eq!(cluster.metric(0, "pico_isolated"), i64::from(!is_graceful));
     }
 }
 
 #[test]
 fn empty_nodes_that_reach_only_each_other_warn_at_level_one() {
-    let mut mesh = Mesh::with(&[0, 0], |node| {
-        node.management = true;
+    let mut cluster = Cluster::with_clocks(&[0, 0], |node| {
         node.seeds = vec![("seed".into(), 1)];
     });
-    mesh.pass(6);
+    cluster.pass(SECOND * 6);
     for line in ["GET /tenants", "POST /revocations?subject=ann"] {
-        let (status, response) = mesh.request(0, line);
+        let (status, response) = cluster.request(0, line);
         assert_eq!((status, &response["warning_codes"][0]), (200, &json!("node_isolated")));
     }
-    assert!(mesh.request(0, "GET /status/problems").1.to_string().contains("rules_missing"));
+    assert!(cluster.request(0, "GET /status/problems").1.to_string().contains("rules_missing"));
 }
 
 #[test]
 fn an_isolated_node_sends_goaway_after_a_request_without_an_upstream() {
-    let gets_goaway = |mut mesh: Mesh| {
-        let client = mesh.nodes[0].accept(0, Port::Proxy);
+    let gets_goaway = |mut cluster: Cluster| {
+        let client = cluster.nodes[0].accept(0, Port::Proxy);
         let bytes = [PREFACE, &frame(4, 0, 0, &[]), &request(1, "GET", &[], true)].concat();
-        mesh.nodes[0].receive(client, &bytes);
-        mesh.pass(5);
-        let output = mesh.nodes[0].bytes(client);
+        cluster.nodes[0].receive(client, &bytes);
+        cluster.pass(SECOND * 5);
+        let output = cluster.nodes[0].bytes(client);
         assert!(String::from_utf8_lossy(&output).contains("no_upstream"));
         // The type, the flags and the stream ID of a GOAWAY frame, after a length of 8.
         output.windows(9).any(|header| header == [0, 0, 8, 7, 0, 0, 0, 0, 0])
     };
     assert!(gets_goaway(joining(1, &[address(1)], Fault::Refused)));
-    assert!(!gets_goaway(Mesh::new(&[0])));
+    assert!(!gets_goaway(Cluster::with_clocks(&[0], |_| {})));
 }

@@ -1,118 +1,44 @@
 //! A node that is joining a cluster: when it resolves its seed names, and what it reports if it
 //! finds no other node.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::wildcard_enum_match_arm,
-    reason = "what a test does not expect fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::gossip_settings;
+use crate::server::kit::admin::http;
+use crate::server::kit::{Rig, START, default_config};
 use bytes::BytesMut;
-use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
+use pico_core::gossip::wire::{Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State, Timing};
-use pico_core::host::{Action, Address, Fault, Host as _, Input};
-use pico_core::id::{ConnId, InstanceId, QueryId, WorkerId};
-use pico_core::internal::server::{ToControlPlane, ToWorker};
+use pico_core::host::{Fault, Host as _, Input};
+use pico_core::id::InstanceId;
 use pico_core::log_event::{Departure, JoinError, LogEvent};
-use pico_core::node::{ControlPlane, Message, NodeConfig};
-use pico_core::server::Settings;
-use pico_core::{Instant, Machine as _, Seed};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A node's control plane, with a record of its actions.
-struct Rig {
-    node: ControlPlane,
-    now: Instant,
-    /// Pending DNS lookups, each with its start time.
-    asked: Vec<(Instant, QueryId, String)>,
-    /// The connections that the node has dialed.
-    dialed: Vec<(ConnId, SocketAddr)>,
-    /// The destinations of the datagrams that the node has sent.
-    sent: Vec<SocketAddr>,
-    log_events: Vec<(Instant, LogEvent)>,
-    parted: bool,
+/// Starts the node at 10.0.0.1.
+fn start(seeds: &[&str], abort: bool) -> Rig {
+    let mut config = default_config(0);
+    config.seeds = seeds.iter().map(|host| ((*host).to_owned(), 8004)).collect();
+    config.abort_if_join_fails = abort;
+    Rig::start(START, config)
 }
 
-impl Rig {
-    fn new(join: &[&str], abort: bool) -> Self {
-        let now = Instant::from_nanos(1);
-        let gossip = gossip_settings("me", InstanceId(1), "10.0.0.1:8004".parse().unwrap());
-        let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
-        let settings = Settings { boot: InstanceId(1), ..Settings::default() };
-        let mut config = NodeConfig::from(settings);
-        config.gossip = Some(gossip);
-        config.seeds = join;
-        config.abort_if_join_fails = abort;
-        let node = ControlPlane::new(now, &config, &Seed::from_u64(1)).unwrap();
-        let mut rig = Self {
-            node,
-            now,
-            asked: Vec::new(),
-            dialed: Vec::new(),
-            sent: Vec::new(),
-            log_events: Vec::new(),
-            parted: false,
-        };
-        rig.drain();
-        rig
-    }
-
-    fn drain(&mut self) {
-        while let Some(action) = self.node.poll() {
-            match action {
-                Action::Resolve { ask, host, .. } => self.asked.push((self.now, ask, host)),
-                Action::Dial { conn, to, .. } => self.dialed.push((conn, to)),
-                Action::Datagram { to, .. } => self.sent.push(to),
-                Action::Note(event) => self.log_events.push((self.now, event)),
-                Action::Letter {
-                    to: Address::Worker(_),
-                    letter: Message::Worker(ToWorker::CloseAll),
-                } => {
-                    self.parted = true;
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn hear(&mut self, input: Input<Message>) {
-        self.node.handle(self.now, input);
-        self.drain();
-    }
-
-    /// Completes all pending DNS lookups with the results of `found`.
-    fn resolve(&mut self, found: impl Fn(&str) -> Result<Vec<SocketAddr>, Fault>) {
-        for (_, ask, host) in std::mem::take(&mut self.asked) {
-            self.hear(Input::Resolved { ask, result: found(&host) });
-        }
-    }
-
-    fn pass(&mut self, span: Duration) {
-        let until = self.now + span;
-        while let Some(due) = self.node.deadline().filter(|due| *due <= until) {
-            self.now = self.now.max(due);
-            self.node.tick(self.now);
-            self.drain();
-        }
-        self.now = until;
-    }
-
-    /// Returns the node's `Alone` events, each as the time in seconds, the seed, and the reason why
-    /// joining through that seed failed.
-    fn laments(&self) -> Vec<(u64, &str, &JoinError)> {
-        self.log_events.iter().filter_map(|(at, event)| lament(*at, event)).collect()
-    }
+/// Completes one of the pending DNS lookups.
+fn resolve(rig: &mut Rig, lookup: usize, found: SocketAddr) {
+    let (ask, _) = rig.lookups.remove(lookup);
+    rig.input(rig.workers.len(), Input::Resolved { ask, result: Ok(vec![found]) });
 }
 
-fn lament(at: Instant, event: &LogEvent) -> Option<(u64, &str, &JoinError)> {
-    match event {
-        LogEvent::Alone { seed, why } => Some((at.as_nanos() / 1_000_000_000, seed, why)),
-        _ => None,
-    }
+fn has_contacted(rig: &Rig, seed: SocketAddr) -> bool {
+    rig.datagrams.iter().any(|(to, _)| *to == seed)
+}
+
+/// Takes the node's log events, and returns the seeds that have failed, with the reasons.
+fn take_failures(rig: &mut Rig) -> Vec<(String, JoinError)> {
+    let failure =
+        |event| if let LogEvent::Alone { seed, why } = event { Some((seed, why)) } else { None };
+    rig.log_events.drain(..).filter_map(failure).collect()
 }
 
 fn at(host: &str) -> SocketAddr {
@@ -121,26 +47,24 @@ fn at(host: &str) -> SocketAddr {
 
 #[test]
 fn resolved_seed_is_contacted_without_waiting_for_other_lookups() {
-    let mut rig = Rig::new(&["slow", "quick"], false);
-    let quick = rig.asked.iter().position(|(_, _, host)| host == "quick").unwrap();
-    let (_, ask, _) = rig.asked.remove(quick);
-    rig.hear(Input::Resolved { ask, result: Ok(vec![at("10.0.0.7")]) });
-    assert!(rig.sent.contains(&at("10.0.0.7")), "{:?}", rig.sent);
-    let (_, ask, host) = rig.asked.remove(0);
-    assert_eq!(host, "slow");
-    rig.hear(Input::Resolved { ask, result: Ok(vec![at("10.0.0.8")]) });
-    assert!(rig.sent.contains(&at("10.0.0.8")), "{:?}", rig.sent);
+    let mut rig = start(&["slow", "quick"], false);
+    let quick = rig.lookups.iter().position(|(_, host)| host == "quick").unwrap();
+    resolve(&mut rig, quick, at("10.0.0.7"));
+    assert!(has_contacted(&rig, at("10.0.0.7")));
+    assert_eq!(rig.lookups[0].1, "slow");
+    resolve(&mut rig, 0, at("10.0.0.8"));
+    assert!(has_contacted(&rig, at("10.0.0.8")));
 }
 
 #[test]
 fn failed_seed_lookup_is_retried_with_exponential_backoff() {
-    let mut rig = Rig::new(&["name"], false);
+    let mut rig = start(&["name"], false);
     let mut times = Vec::new();
     for round in 0..9 {
-        while rig.asked.is_empty() {
+        while rig.lookups.is_empty() {
             rig.pass(Duration::from_millis(100));
         }
-        times.push(rig.asked[0].0);
+        times.push(rig.now);
         let fails = round < 7;
         rig.resolve(|_| if fails { Err(Fault::NoSuchHost) } else { Ok(vec![at("10.0.0.7")]) });
     }
@@ -151,111 +75,92 @@ fn failed_seed_lookup_is_retried_with_exponential_backoff() {
 #[test]
 fn unanswered_seed_lookup_is_repeated_and_either_result_is_used() {
     for answered in 0..2 {
-        let mut rig = Rig::new(&["name"], false);
-        rig.pass(SECOND * 16);
-        assert_eq!(rig.asked.len(), 2);
+        let mut rig = start(&["name"], false);
+        rig.pass(SECOND * 14);
+        rig.log_events.clear();
+        rig.pass(SECOND);
         assert_eq!(
-            rig.laments().last(),
-            Some(&(15, "name:8004", &JoinError::Name(Fault::TimedOut)))
+            take_failures(&mut rig),
+            [("name:8004".into(), JoinError::Name(Fault::TimedOut))]
         );
-        let ask = rig.asked[answered].1;
-        rig.hear(Input::Resolved { ask, result: Ok(vec![at("10.0.0.7")]) });
+        rig.pass(SECOND);
+        assert_eq!(rig.lookups.len(), 2);
+        resolve(&mut rig, answered, at("10.0.0.7"));
         rig.pass(SECOND * 10);
-        assert!(rig.sent.contains(&at("10.0.0.7")), "{:?}", rig.sent);
+        assert!(has_contacted(&rig, at("10.0.0.7")));
     }
 }
 
 #[test]
 fn node_without_peers_repeatedly_logs_why_each_seed_failed() {
     let join = ["no-name", "10.0.0.7", "stranger", "locked", "myself", "::1"];
-    let mut rig = Rig::new(&join, false);
+    let mut rig = start(&join, false);
     rig.resolve(|host| match host {
         "no-name" => Err(Fault::NoSuchHost),
-        "10.0.0.7" => Ok(vec![at("10.0.0.7")]),
         "stranger" => Ok(vec![at("10.0.0.8")]),
         "locked" => Ok(vec![at("10.0.0.9")]),
         "myself" => Ok(vec![at("10.0.0.1")]),
-        "::1" => Ok(vec![at("[::1]")]),
         _ => panic!("{host}"),
     });
-    for _ in 0..200 {
+    let mut stranger = BytesMut::new();
+    Envelope { cluster: "another", from: InstanceId(77) }.put(&mut stranger);
+    let expected = [
+        ("no-name:8004".into(), JoinError::Name(Fault::NoSuchHost)),
+        ("10.0.0.7:8004".into(), JoinError::Silent(Fault::Refused)),
+        ("stranger:8004".into(), JoinError::Stranger("another".into())),
+        ("locked:8004".into(), JoinError::Other),
+        ("[::1]:8004".into(), JoinError::Silent(Fault::TimedOut)),
+    ];
+    for second in 1..=200 {
         rig.pass(SECOND);
         rig.resolve(|_| Err(Fault::NoSuchHost));
-        for (conn, to) in std::mem::take(&mut rig.dialed) {
+        for (dial, to) in std::mem::take(&mut rig.dials) {
             if to == at("10.0.0.8") {
-                answer_as_stranger(&mut rig, conn, to);
+                rig.serve(dial, |_| http(200, &stranger));
             } else if to == at("10.0.0.7") {
-                rig.hear(Input::Unreachable { conn, fault: Fault::Refused });
+                rig.refuse(dial, Fault::Refused);
             } else if to == at("10.0.0.9") {
-                rig.hear(Input::Unreachable { conn, fault: Fault::Reset });
+                rig.refuse(dial, Fault::Reset);
             }
         }
+        let failures = take_failures(&mut rig);
+        match second {
+            5 => assert_eq!(failures.len(), expected.len()),
+            15 | 35 | 75 | 155 => assert_eq!(failures, expected, "{second}"),
+            _ => assert_eq!(failures, [], "{second}"),
+        }
     }
-    let all = rig.laments();
-    let of = |at: u64| -> Vec<_> {
-        all.iter().filter(|(when, ..)| *when == at).map(|(_, seed, why)| (*seed, *why)).collect()
-    };
-    for round in [15, 35, 75, 155] {
-        assert_eq!(
-            of(round),
-            [
-                ("no-name:8004", &JoinError::Name(Fault::NoSuchHost)),
-                ("10.0.0.7:8004", &JoinError::Silent(Fault::Refused)),
-                ("stranger:8004", &JoinError::Stranger("another".into())),
-                ("locked:8004", &JoinError::Other),
-                ("[::1]:8004", &JoinError::Silent(Fault::TimedOut)),
-            ],
-            "{round}"
-        );
-    }
-    assert_eq!(all.len(), 5 * 5, "five rounds, including one at 5 s: {all:?}");
 }
 
 #[test]
 fn node_that_is_its_own_only_seed_logs_no_warning() {
-    let mut rig = Rig::new(&["myself", "10.0.0.1"], false);
+    let mut rig = start(&["myself", "10.0.0.1"], false);
     for _ in 0..200 {
         rig.resolve(|_| Ok(vec![at("10.0.0.1")]));
         rig.pass(SECOND);
     }
-    let log_events: Vec<&LogEvent> = rig.log_events.iter().map(|(_, event)| event).collect();
-    assert_eq!(log_events, [&LogEvent::Joined { nodes: 1, complete: true }]);
+    assert_eq!(rig.log_events, [LogEvent::Joined { nodes: 1, complete: true }]);
 }
 
 #[test]
 fn stopped_node_does_not_send_a_pending_sync_request() {
-    let mut rig = Rig::new(&["name"], false);
+    let mut rig = start(&["name"], false);
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
     rig.pass(SECOND);
-    let (conn, peer) = rig.dialed.pop().unwrap();
-    rig.hear(Input::Connected { conn, peer });
-    assert!(!rig.node.outbox(conn).unwrap().is_empty());
-    for message in
-        [ToControlPlane::Drain, ToControlPlane::WorkerIdle(WorkerId(0)), ToControlPlane::Closed(0)]
-    {
-        rig.hear(Input::Letter(Message::ControlPlane(message)));
-    }
-    assert_eq!(rig.node.deadline(), None);
-    assert!(rig.node.outbox(conn).is_none());
-}
-
-/// Answers a sync request as a node of a different cluster.
-fn answer_as_stranger(rig: &mut Rig, conn: ConnId, peer: SocketAddr) {
-    rig.hear(Input::Connected { conn, peer });
-    let count = rig.node.outbox(conn).map_or(0, |outbox| outbox.pieces().map(<[u8]>::len).sum());
-    assert!(count > 0, "the node sends a sync request");
-    rig.hear(Input::Sent { conn, count });
-    let mut body = BytesMut::new();
-    Envelope { cluster: "another", from: InstanceId(77) }.put(&mut body);
-    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
-    let mut bytes = BytesMut::from(head.as_bytes());
-    bytes.extend_from_slice(&body);
-    rig.hear(Input::Received { conn, bytes });
+    let (dial, _) = rig.dials.pop().unwrap();
+    rig.stall(dial);
+    rig.connect(dial);
+    assert!(!rig.node.outbox(dial.1).unwrap().is_empty());
+    rig.drain();
+    rig.pass(SECOND * 6);
+    assert!(rig.is_done());
+    assert_eq!(rig.deadline(), None);
+    assert!(rig.node.outbox(dial.1).is_none());
 }
 
 #[test]
 fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
-    let mut rig = Rig::new(&[], false);
+    let mut rig = start(&[], false);
     for instance in [5, 6] {
         let member = Member {
             boot: InstanceId(instance),
@@ -269,35 +174,36 @@ fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
         };
         let mut bytes = BytesMut::new();
         Envelope { cluster: "pico", from: InstanceId(instance) }.put(&mut bytes);
-        GossipMessage::Member(member).put(&mut bytes);
-        rig.hear(Input::Datagram { from: at("10.0.0.5"), bytes });
+        Message::Member(member).put(&mut bytes);
+        rig.datagram(at("10.0.0.5"), bytes);
     }
     let five = || "five".to_owned();
     let found = LogEvent::NodeFound { node: five(), addr: at("10.0.0.5") };
     let gone = LogEvent::NodeGone { node: five(), why: Departure::Restarted };
-    let log_events: Vec<&LogEvent> = rig.log_events.iter().map(|(_, event)| event).collect();
-    assert_eq!(log_events[1..], [&found, &gone, &found], "the events after `Joined`");
+    assert_eq!(rig.log_events[1..], [found.clone(), gone, found], "the events after `Joined`");
 }
 
 #[test]
 fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
     for abort in [false, true] {
-        let mut rig = Rig::new(&["name"], abort);
+        let mut rig = start(&["name"], abort);
         rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
         rig.pass(Timing::default().catch_up);
-        let told = |of: &LogEvent| rig.log_events.iter().any(|(_, event)| event == of);
-        assert_eq!(told(&LogEvent::Deserted), abort);
-        assert_eq!(told(&LogEvent::Joined { nodes: 1, complete: false }), !abort);
-        assert_eq!(rig.parted, abort);
+        assert_eq!(rig.log_events.contains(&LogEvent::Deserted), abort);
+        assert_eq!(
+            rig.log_events.contains(&LogEvent::Joined { nodes: 1, complete: false }),
+            !abort
+        );
+        assert_eq!(rig.is_done(), abort);
     }
 }
 
 #[test]
 fn node_that_drains_while_joining_never_reports_ready() {
-    let mut rig = Rig::new(&["name"], false);
+    let mut rig = start(&["name"], false);
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
-    rig.node.handle(rig.now, Input::Letter(Message::drain()));
+    rig.drain();
     rig.pass(Timing::default().catch_up);
     let ready = |event: &LogEvent| matches!(event, LogEvent::Joined { .. });
-    assert!(!rig.log_events.iter().any(|(_, event)| ready(event)), "{:?}", rig.log_events);
+    assert!(!rig.log_events.iter().any(ready), "{:?}", rig.log_events);
 }

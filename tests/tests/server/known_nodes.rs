@@ -1,28 +1,30 @@
 //! Missing nodes in warnings and problems, and how to forget them (`spec/known-nodes.md`).
 
 use crate::server::isolation::joining;
-use crate::server::kit::Agent;
-use crate::server::mesh::{Mesh, address};
+use crate::server::kit::{Agent, Cluster, address, gossip_settings};
 use crate::server::problems::lines;
-use pico_core::Machine as _;
 use pico_core::event::Event;
-use pico_core::host::{Fault, Host as _, Input};
+use pico_core::host::{Fault, Host as _};
+use pico_sim::defaults;
 use serde_json::{Value, json};
+use std::time::Duration;
 
-fn managed_mesh(count: usize) -> Mesh {
-    Mesh::with(&vec![0; count], |node| node.management = true)
+const SECOND: Duration = Duration::from_secs(1);
+
+fn two_nodes() -> Cluster {
+    Cluster::with_clocks(&[0, 0], |_| {})
 }
 
 /// Returns two nodes of which the second has died.
-fn bereaved() -> Mesh {
-    let mut mesh = managed_mesh(2);
-    mesh.nodes.pop();
-    mesh.pass(40);
-    mesh
+fn bereaved() -> Cluster {
+    let mut cluster = two_nodes();
+    cluster.kill(1);
+    cluster.pass(SECOND * 40);
+    cluster
 }
 
-fn problems(mesh: &mut Mesh) -> Vec<String> {
-    lines(&mesh.request(0, "GET /status/problems").1)
+fn problems(cluster: &mut Cluster) -> Vec<String> {
+    lines(&cluster.request(0, "GET /status/problems").1)
 }
 
 fn is_uncertain(response: &Value) -> bool {
@@ -31,111 +33,107 @@ fn is_uncertain(response: &Value) -> bool {
 
 #[test]
 fn every_read_names_a_dead_node() {
-    let mut mesh = bereaved();
+    let mut cluster = bereaved();
     for path in ["/tenants", "/tenants/acme", "/rules", "/status/endpoints", "/status/revocations"]
     {
-        let (_, response) = mesh.request(0, &format!("GET {path}"));
+        let (_, response) = cluster.request(0, &format!("GET {path}"));
         assert!(is_uncertain(&response), "{path}: {response}");
         assert!(response["warnings"].to_string().contains("n1 is dead"), "{path}: {response}");
     }
-    assert_eq!(problems(&mut mesh), ["node_dead n1"]);
+    assert_eq!(problems(&mut cluster), ["node_dead n1"]);
     let sample = r#"pico_problems{kind="node_dead",severity="error",reason=""}"#;
-    assert_eq!(mesh.metric(0, sample), 1);
+    assert_eq!(cluster.metric(0, sample), 1);
 }
 
 #[test]
 fn a_forgotten_node_causes_no_warning_and_no_problem() {
     for name in ["n1".to_owned(), address(1).to_string()] {
-        let mut mesh = bereaved();
+        let mut cluster = bereaved();
         // The repetition succeeds too.
         for _ in 0..2 {
-            let (status, response) = mesh.request(0, &format!("DELETE /nodes/{name}"));
+            let (status, response) = cluster.request(0, &format!("DELETE /nodes/{name}"));
             assert!(status == 200 && !is_uncertain(&response), "{response}");
         }
         for line in ["GET /tenants", "POST /revocations?subject=ann"] {
-            assert!(!is_uncertain(&mesh.request(0, line).1), "{line}");
+            assert!(!is_uncertain(&cluster.request(0, line).1), "{line}");
         }
-        assert_eq!(problems(&mut mesh), [""; 0]);
-        assert_eq!(mesh.request(0, "GET /status/cluster").1["missing"], json!([]));
-        assert!(!mesh.metrics(0).contains("pico_problems{"));
+        assert_eq!(problems(&mut cluster), [""; 0]);
+        assert_eq!(cluster.request(0, "GET /status/cluster").1["missing"], json!([]));
+        assert!(!cluster.metrics(0).contains("pico_problems{"));
     }
 }
 
 #[test]
 fn a_request_without_an_agent_is_explained_with_the_missing_nodes() {
-    let mut mesh = Mesh::with(&[0, 0], |node| {
-        node.management = true;
-        node.history = Some(pico_core::internal::history::Options::default());
-    });
-    mesh.nodes.pop();
-    mesh.pass(40);
+    let mut cluster = bereaved();
     // A name that no agent has served has another explanation.
-    let agent = Agent::online(&mut mesh.nodes[0], 0, "shop");
-    mesh.pass(1);
-    mesh.nodes[0].lose(agent.at);
-    mesh.pass(3);
+    let agent = Agent::online(&mut cluster.nodes[0], 0, "shop");
+    cluster.pass(SECOND);
+    cluster.nodes[0].lose(agent.at);
+    cluster.pass(SECOND * 3);
     let request = "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: shop\r\nx-request-id: r\r\n\r\n";
-    mesh.nodes[0].ask(0, request);
-    mesh.pass(3);
-    let names_missing_nodes = |mesh: &mut Mesh| {
-        let (_, found) = mesh.request(0, "GET /status/requests/r");
+    cluster.nodes[0].ask(0, request);
+    cluster.pass(SECOND * 3);
+    let names_missing_nodes = |cluster: &mut Cluster| {
+        let (_, found) = cluster.request(0, "GET /status/requests/r");
         assert_eq!(found["requests"][0]["cause"], "no_upstream", "{found}");
         found["requests"][0]["remedy"].to_string().contains("missing nodes")
     };
-    assert!(names_missing_nodes(&mut mesh));
-    assert_eq!(mesh.request(0, "DELETE /nodes/n1").0, 200);
-    assert!(!names_missing_nodes(&mut mesh));
+    assert!(names_missing_nodes(&mut cluster));
+    assert_eq!(cluster.request(0, "DELETE /nodes/n1").0, 200);
+    assert!(!names_missing_nodes(&mut cluster));
 }
 
 #[test]
 fn only_a_missing_node_can_be_forgotten() {
-    let mut mesh = bereaved();
-    assert_eq!(mesh.request(0, "DELETE /nodes/n0").0, 409);
-    let (status, error) = mesh.request(0, "DELETE /nodes/n7");
+    let mut cluster = bereaved();
+    assert_eq!(cluster.request(0, "DELETE /nodes/n0").0, 409);
+    let (status, error) = cluster.request(0, "DELETE /nodes/n7");
     assert!(status == 404 && error.to_string().contains("the missing nodes are n1"), "{error}");
-    assert_eq!(problems(&mut mesh), ["node_dead n1"]);
+    assert_eq!(problems(&mut cluster), ["node_dead n1"]);
 }
 
 #[test]
 fn a_node_that_has_left_is_not_missing() {
-    let mut mesh = managed_mesh(2);
-    mesh.nodes[1].drain();
-    mesh.pass(40);
-    assert!(!is_uncertain(&mesh.request(0, "GET /tenants").1));
-    assert_eq!(problems(&mut mesh), [""; 0]);
+    let mut cluster = two_nodes();
+    cluster.nodes[1].drain();
+    cluster.pass(SECOND * 40);
+    assert!(!is_uncertain(&cluster.request(0, "GET /tenants").1));
+    assert_eq!(problems(&mut cluster), [""; 0]);
 }
 
-/// Only datagrams pass between the nodes of a mesh.
 #[test]
 fn a_node_that_is_unreachable_over_tcp_is_named_after_five_seconds() {
-    let mut mesh = managed_mesh(2);
-    let (_, receipt) = mesh.request(0, "POST /revocations?subject=ann");
+    let mut cluster = two_nodes();
+    cluster.shut.insert(1);
+    let (_, receipt) = cluster.request(0, "POST /revocations?subject=ann");
     assert!(is_uncertain(&receipt), "{receipt}");
-    mesh.pass(6);
-    assert_eq!(problems(&mut mesh), ["node_unreachable n1"]);
-    let (_, read) = mesh.request(0, "GET /status/revocations");
+    cluster.pass(SECOND * 6);
+    assert_eq!(problems(&mut cluster), ["node_unreachable n1"]);
+    let (_, read) = cluster.request(0, "GET /status/revocations");
     assert!(read["warnings"].to_string().contains("n1 is unreachable over TCP"), "{read}");
 }
 
 /// The driver reports a failed handshake as a reset.
 #[test]
 fn a_node_that_rejects_the_handshake_is_reported_with_the_cluster_keys() {
-    let mut mesh = managed_mesh(2);
-    mesh.fault = Fault::Reset;
-    mesh.request(0, "POST /revocations?subject=ann");
-    mesh.pass(6);
-    let (_, list) = mesh.request(0, "GET /status/problems");
+    let mut cluster = two_nodes();
+    cluster.shut.insert(1);
+    cluster.fault = Some(Fault::Reset);
+    cluster.request(0, "POST /revocations?subject=ann");
+    cluster.pass(SECOND * 6);
+    let (_, list) = cluster.request(0, "GET /status/problems");
     assert_eq!(lines(&list), ["node_unreachable handshake n1"]);
     assert!(list["problems"][0]["hint"].to_string().contains("cluster.keys"), "{list}");
-    mesh.fault = Fault::Refused;
-    mesh.pass(2);
-    assert_eq!(problems(&mut mesh), ["node_unreachable n1"]);
+    cluster.fault = Some(Fault::Refused);
+    cluster.pass(SECOND * 2);
+    assert_eq!(problems(&mut cluster), ["node_unreachable n1"]);
 }
 
 #[test]
 fn an_isolated_node_warns_about_an_empty_result() {
-    let mut mesh = joining(1, &[address(1)], Fault::Refused);
-    let (status, response) = mesh.request(0, "GET /status/endpoints");
+    let mut cluster = joining(1, &[address(1)], Fault::Refused);
+    let (status, response) = cluster.request(0, "GET /status/endpoints");
     assert!(status == 200 && is_uncertain(&response), "{response}");
 }
 
@@ -148,22 +146,30 @@ fn removing_a_revocation_that_does_not_exist_warns_about_a_dead_node() {
 #[test]
 fn a_seed_that_has_left_is_missing_only_if_it_could_be_running() {
     for (fault, is_missing) in [(Fault::Refused, false), (Fault::TimedOut, true)] {
-        let mut mesh = joining(2, &[address(1)], fault);
-        mesh.nodes[1].drain();
-        mesh.pass(10);
-        mesh.nodes.pop();
-        mesh.pass(30);
-        assert!(!is_uncertain(&mesh.request(0, "GET /status/endpoints").1), "{fault:?}");
-        mesh.pass(90);
-        let (_, response) = mesh.request(0, "GET /status/endpoints");
+        let mut cluster = joining(2, &[address(1)], fault);
+        cluster.nodes[1].drain();
+        cluster.pass(SECOND * 10);
+        cluster.kill(1);
+        cluster.pass(SECOND * 30);
+        assert!(!is_uncertain(&cluster.request(0, "GET /status/endpoints").1), "{fault:?}");
+        cluster.pass(SECOND * 90);
+        let (_, response) = cluster.request(0, "GET /status/endpoints");
         assert_eq!(is_uncertain(&response), is_missing, "{response}");
     }
 }
 
+/// Starts a third node with the ID of the second, over which it takes precedence.
+fn start_namesake(cluster: &mut Cluster) {
+    let mut gossip = gossip_settings(2);
+    gossip.id = gossip_settings(1).id;
+    cluster.start(2, defaults::node_config(gossip));
+    cluster.introduce(2, 0);
+}
+
 /// Returns the previous and the new address of each takeover that a node has logged.
-fn takeovers(mesh: &mut Mesh, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
+fn takeovers(cluster: &mut Cluster, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
     let mut found = Vec::new();
-    while let Some(event) = mesh.nodes[node].node.poll_event() {
+    while let Some(event) = cluster.nodes[node].node.poll_event() {
         if let Event::NodeIdTakenOver { previous, successor, .. } = event {
             found.push([previous, successor]);
         }
@@ -171,21 +177,21 @@ fn takeovers(mesh: &mut Mesh, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
     found
 }
 
-fn silent_seed(mesh: &mut Mesh) -> Option<Value> {
-    let (_, list) = mesh.request(0, "GET /status/problems");
+fn silent_seed(cluster: &mut Cluster) -> Option<Value> {
+    let (_, list) = cluster.request(0, "GET /status/problems");
     list["problems"].as_array()?.iter().find(|it| it["kind"] == "seed_silent").cloned()
 }
 
 #[test]
 fn a_seed_whose_id_was_taken_over_is_reported_with_both_addresses() {
-    let mut mesh = joining(2, &[address(1)], Fault::Refused);
-    mesh.add("n1");
-    mesh.pass(5);
+    let mut cluster = joining(2, &[address(1)], Fault::Refused);
+    start_namesake(&mut cluster);
+    cluster.pass(SECOND * 5);
     for survivor in [0, 2] {
-        assert_eq!(takeovers(&mut mesh, survivor), [[address(1), address(2)]], "{survivor}");
+        assert_eq!(takeovers(&mut cluster, survivor), [[address(1), address(2)]], "{survivor}");
     }
-    mesh.pass(60);
-    let problem = silent_seed(&mut mesh).unwrap();
+    cluster.pass(SECOND * 60);
+    let problem = silent_seed(&mut cluster).unwrap();
     for part in [address(1).to_string(), address(2).to_string(), "cluster.node-id".into()] {
         assert!(problem["hint"].to_string().contains(&part), "{problem}");
     }
@@ -193,24 +199,22 @@ fn a_seed_whose_id_was_taken_over_is_reported_with_both_addresses() {
 
 #[test]
 fn a_seed_whose_name_follows_it_to_a_new_address_is_not_a_problem() {
-    let mut mesh = joining(2, &[address(1)], Fault::Refused);
-    mesh.add("n1");
-    mesh.pass(40);
-    assert_eq!(silent_seed(&mut mesh), None);
-    let rig = &mut mesh.nodes[0];
-    let ask = rig.lookups[rig.lookups.len() - 1];
-    rig.node.handle(rig.now, Input::Resolved { ask, result: Ok(vec![address(2)]) });
-    mesh.pass(40);
-    assert_eq!(silent_seed(&mut mesh), None);
+    let mut cluster = joining(2, &[address(1)], Fault::Refused);
+    start_namesake(&mut cluster);
+    cluster.pass(SECOND * 40);
+    assert_eq!(silent_seed(&mut cluster), None);
+    cluster.nodes[0].resolve(|_| Ok(vec![address(2)]));
+    cluster.pass(SECOND * 40);
+    assert_eq!(silent_seed(&mut cluster), None);
 }
 
 #[test]
 fn a_restart_at_a_new_address_after_a_shutdown_is_not_a_takeover() {
-    let mut mesh = joining(2, &[address(1)], Fault::Refused);
-    mesh.nodes[1].drain();
-    mesh.pass(10);
-    mesh.add("n1");
-    mesh.pass(70);
-    assert!(takeovers(&mut mesh, 0).is_empty());
-    assert_eq!(silent_seed(&mut mesh), None);
+    let mut cluster = joining(2, &[address(1)], Fault::Refused);
+    cluster.nodes[1].drain();
+    cluster.pass(SECOND * 10);
+    start_namesake(&mut cluster);
+    cluster.pass(SECOND * 70);
+    assert!(takeovers(&mut cluster, 0).is_empty());
+    assert_eq!(silent_seed(&mut cluster), None);
 }

@@ -3,13 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::stream_events::{GET, POST, body, called, fields, status};
-use crate::server::kit::{Cluster, data, instance_id};
+use crate::server::kit::{Cluster, data, default_config, instance_id};
 use pico_core::Limits;
 use pico_core::host::{Fault, Port};
 use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::routing::PeerHealth;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Settings;
 use std::time::Duration;
 
 #[test]
@@ -41,8 +40,7 @@ fn node_that_refuses_connections_is_skipped_and_redialed_with_backoff() {
 
 #[test]
 fn link_outage_and_recovery_are_each_logged_once() {
-    let settings = Settings { log_requests: true, ..Settings::default() };
-    let mut c = Cluster::with(&[2, 1], &settings);
+    let mut c = Cluster::new(&[2, 1]);
     c.shut.insert(1);
     let agent = c.agent(1, 0, "a");
     for span in [0, 1, 2, 4] {
@@ -78,8 +76,7 @@ fn link_outage_and_recovery_are_each_logged_once() {
 
 #[test]
 fn request_log_names_the_remote_node() {
-    let settings = Settings { log_requests: true, ..Settings::default() };
-    let mut c = Cluster::with(&[1, 1], &settings);
+    let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     let client = c.ask(0, 0, GET);
     let (stream, _) = c.called(agent);
@@ -234,6 +231,7 @@ fn started_request_is_not_retried_on_the_same_node_after_link_loss() {
         let client = c.ask(0, 0, request);
         c.called(agent);
         c.cut(0);
+        c.await_routes();
         assert_eq!(status(&mut c, client), 502);
         assert!(c.idle(agent), "{request}");
         assert_eq!(c.dials, 1);
@@ -251,6 +249,7 @@ fn queued_calls_are_sent_when_the_link_opens() {
     c.nodes[0].lose(gone.1);
     let (node, at) = c.waiting[0];
     c.join(node, at, 1);
+    c.settle();
     for client in clients {
         let (stream, _) = c.called(agent);
         assert_eq!(body(&c.heard(agent, stream)), b"hi");
@@ -327,7 +326,7 @@ fn remote_agent_loss_fails_over_to_another_agent_on_that_node() {
     c.called(first);
     let at = c.agents[first].1.at;
     c.nodes[1].lose(at);
-    c.settle();
+    c.await_routes();
     let (stream, _) = c.called(other);
     c.respond(other, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
@@ -460,7 +459,7 @@ fn draining_node_finishes_forwarded_calls_and_gets_none_after_the_delay() {
     c.nodes[1].drain();
     let early = c.ask(0, 0, POST);
     let (second, _) = c.called(leaving);
-    c.pass(Settings::default().drain_delay);
+    c.pass(default_config(0).drain_delay);
     c.ask(0, 0, POST);
     assert!(c.idle(leaving) && !c.idle(staying), "the draining node gets no new calls");
     c.pass(Duration::from_secs(3));
@@ -485,7 +484,7 @@ fn node_that_announced_its_drain_on_a_link_is_avoided_without_retries() {
     c.ask(0, 0, POST);
     c.called(leaving);
     c.nodes[1].drain();
-    c.pass(Settings::default().drain_delay);
+    c.pass(default_config(0).drain_delay);
     // Gossip has not yet reported that node 1 is leaving, so both nodes appear healthy.
     c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Alive);
     c.asks(20, POST);
@@ -501,8 +500,10 @@ fn client_gets_503_draining_when_the_only_serving_node_drains() {
     c.ask(0, 0, POST);
     c.called(agent);
     c.nodes[1].drain();
-    c.pass(Settings::default().drain_delay);
+    // The node waits this long for its agent to move.
+    c.pass(Duration::from_secs(12));
     let client = c.ask(0, 0, GET);
+    c.await_reconnect();
     let text = c.text(client);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"draining\""), "{text}");
 }

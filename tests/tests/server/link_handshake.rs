@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
+use crate::server::kit::{Agent, At, Cluster, Rig, default_config, instance_id};
 use http::Method;
 use pico_core::Limits;
 use pico_core::head::{Fields, RequestHead};
@@ -10,18 +10,17 @@ use pico_core::host::Port;
 use pico_core::id::InstanceId;
 use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::reason::Reason;
-use pico_core::server::Settings;
 use pico_core::ws;
 use std::time::Duration;
 
-const WS: &str = "Host: n\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
+const WS: &str = "Host: localhost\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
     Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
     Sec-WebSocket-Protocol: pico.rpc.v1\r\n";
 
 const NODE: &str = "X-Pico-Node: 00000000000000ff\r\n";
 
 fn rig(own: InstanceId) -> Rig {
-    Rig::with(1, Settings { boot: own, ..Settings::default() })
+    Rig::with(1, |config| config.instance_id = own)
 }
 
 /// Returns the response of a node with instance ID `own` to `request` on `port`.
@@ -74,7 +73,7 @@ fn invalid_link_handshakes_are_refused() {
 #[test]
 fn draining_node_accepts_links_until_the_drain_delay_ends() {
     let request = format!("GET /pico/v1/node HTTP/1.1\r\n{WS}{NODE}\r\n");
-    let mut rig = rig(InstanceId(1));
+    let mut rig = Rig::member(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.ask(0, "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n");
     agent.called(&mut rig);
@@ -82,7 +81,7 @@ fn draining_node_accepts_links_until_the_drain_delay_ends() {
     let early = rig.accept(0, Port::Gossip);
     rig.receive(early, request.as_bytes());
     assert!(rig.text(early).starts_with("HTTP/1.1 101 "));
-    rig.pass(Settings::default().drain_delay);
+    rig.pass(default_config(0).drain_delay);
     let late = rig.accept(0, Port::Gossip);
     rig.receive(late, request.as_bytes());
     let text = rig.text(late);
@@ -97,7 +96,7 @@ fn dialing() -> (Cluster, (usize, At), At, String) {
     c.mute.insert(1);
     let client = c.ask(0, 0, "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n");
     let (_, at) = c.waiting[0];
-    c.nodes[0].dialed(at, true);
+    c.nodes[0].connect(at);
     let asked = c.nodes[0].text(at);
     (c, client, at, asked)
 }
@@ -106,7 +105,7 @@ fn dialing() -> (Cluster, (usize, At), At, String) {
 fn dialing_again(c: &mut Cluster) -> (At, String) {
     c.settle();
     let [_, (_, at)] = c.waiting[..] else { panic!("{:?}", c.waiting) };
-    c.nodes[0].dialed(at, true);
+    c.nodes[0].connect(at);
     let asked = c.nodes[0].text(at);
     (at, asked)
 }
@@ -131,7 +130,7 @@ fn agreed(asked: &str) -> String {
 #[test]
 fn link_handshake_request_has_the_path_instance_id_and_subprotocol() {
     let (_, _, _, asked) = dialing();
-    assert!(asked.starts_with("GET /pico/v1/node HTTP/1.1\r\nHost: 10.0.0.1:8004\r\n"), "{asked}");
+    assert!(asked.starts_with("GET /pico/v1/node HTTP/1.1\r\nHost: 10.0.0.2:8004\r\n"), "{asked}");
     assert!(asked.to_lowercase().contains("x-pico-node: 0000000000000001\r\n"), "{asked}");
     assert!(asked.contains("Sec-WebSocket-Protocol: pico.rpc.v1\r\n"), "{asked}");
 }
@@ -147,6 +146,7 @@ fn wrong_instance_id_or_refused_handshake_closes_the_link_and_fails_the_call() {
     for named in instances {
         let (mut c, client, at, asked) = dialing();
         c.nodes[0].receive(at, format!("{}{named}\r\n", agreed(&asked)).as_bytes());
+        c.await_reconnect();
         let text = c.text(client);
         assert!(text.contains("\"no_upstream\""), "{named}: {text}");
         assert!(c.nodes[0].closed.contains(&at) && c.nodes[0].text(at).is_empty(), "{named}");
@@ -161,6 +161,7 @@ fn wrong_instance_id_or_refused_handshake_closes_the_link_and_fails_the_call() {
         assert_eq!(c.text(client), "", "the only node for the endpoint is dialed again");
         let (second, _) = dialing_again(&mut c);
         c.nodes[0].receive(second, refusal.as_bytes());
+        c.await_routes();
         assert!(c.text(client).contains("\"no_upstream\""), "{refusal}");
         assert!([first, second].iter().all(|at| c.nodes[0].closed.contains(at)));
         assert_eq!(c.dials, 2);
@@ -171,7 +172,7 @@ fn wrong_instance_id_or_refused_handshake_closes_the_link_and_fails_the_call() {
 #[test]
 fn flood_of_clients_and_links_leaves_connection_slots_for_links_and_agents() {
     let limits = Limits { connections: 64, ..Limits::default() }.into();
-    let mut rig = Rig::with(1, Settings { boot: instance_id(1), limits, ..Settings::default() });
+    let mut rig = Rig::numbered(1, 1, |config| config.limits = limits);
     let _agent = Agent::online(&mut rig, 0, "a");
     let mut come = |port, request: &str| {
         let at = rig.accept(0, port);
@@ -194,11 +195,12 @@ fn flood_of_clients_and_links_leaves_connection_slots_for_links_and_agents() {
 #[test]
 fn client_gets_503_overloaded_when_the_peer_node_is_full() {
     let limits = Limits { connections: 0, ..Limits::default() }.into();
-    let mut full = Rig::with(1, Settings { boot: instance_id(1), limits, ..Settings::default() });
+    let mut full = Rig::numbered(1, 1, |config| config.limits = limits);
     let (mut c, client, at, asked) = dialing();
     let there = full.accept(0, Port::Gossip);
     full.receive(there, asked.as_bytes());
     c.nodes[0].receive(at, full.text(there).as_bytes());
+    c.await_routes();
     let text = c.text(client);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"overloaded\""), "{text}");
     assert_eq!(c.dials, 1);
@@ -236,7 +238,7 @@ fn link_handshake_timeout_scales_with_the_round_trip_time() {
     // The TCP connection takes one round trip.
     let trip = limit * 4 / 10;
     c.pass(trip);
-    c.nodes[0].dialed(at, true);
+    c.nodes[0].connect(at);
     let asked = c.nodes[0].text(at);
     c.pass(trip * 5);
     assert!(!c.nodes[0].closed.contains(&at), "the timeout allows for a lost packet");

@@ -9,14 +9,13 @@ use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::routing::PeerHealth;
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 
 #[test]
 fn request_reaches_an_agent_on_another_node_from_any_worker() {
     for (client, door, worker) in [(0, 0, 0), (0, 0, 1), (1, 1, 0), (1, 0, 0)] {
-        let mut c = Cluster::new(&[2, 2]);
-        c.doors[1] = door;
+        let mut c = Cluster::with(&[2, 2], |config| config.via = true);
+        c.doors.insert(1, door);
         let agent = c.agent(1, worker, "a");
         let client = c.ask(0, client, POST);
         let (stream, head) = c.called(agent);
@@ -168,6 +167,8 @@ fn request_on_a_stale_route_is_retried_on_another_node() {
         let mut c = Cluster::new(&[2, 2, 2]);
         c.route(0, "a", 1);
         let client = c.ask(0, 0, request);
+        c.await_routes();
+        c.await_reconnect();
         let text = c.text(client);
         assert!(text.starts_with("HTTP/1.1 502 ") && text.contains("\"no_upstream\""), "{text}");
         assert_eq!(c.relayed(1), 1);
@@ -190,7 +191,11 @@ fn forwarded_request_is_not_forwarded_to_a_third_node() {
     let agent = c.online(2, 0, "a");
     c.route(0, "a", 1);
     c.route(1, "a", 2);
+    // The first node must not be able to reach the last directly.
+    c.know(0, |peers| drop(peers.remove(&instance_id(2))));
     let client = c.ask(0, 0, GET);
+    c.await_routes();
+    c.await_reconnect();
     assert!(c.text(client).contains("\"no_upstream\""));
     assert_eq!((c.relayed(1), c.relayed(2)), (1, 0));
     c.ask(1, 0, GET);
@@ -312,7 +317,7 @@ fn slow_service_applies_backpressure_across_a_link() {
 
 #[test]
 fn call_with_a_bad_endpoint_is_reset_and_the_link_stays_open() {
-    let mut rig = Rig::with(1, Settings { boot: instance_id(0), ..Settings::default() });
+    let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let mut node = Agent::link(&mut rig, 0, instance_id(1));
     let bad: [(&[(&str, &str)], Reason); 4] = [
@@ -400,6 +405,7 @@ fn post_fails_over_to_the_second_agent_on_the_same_remote_node() {
     let unreachable =
         StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     c.say(first, stream, unreachable);
+    c.await_routes();
     let (stream, _) = c.called(other);
     c.respond(other, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);

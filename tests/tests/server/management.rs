@@ -2,18 +2,20 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::response;
-use crate::server::kit::Rig;
+use crate::server::kit::admin::response;
+use crate::server::kit::{Cluster, Rig};
 use crate::server::management_kit::{
-    UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,
+    UNIX, backup, call, exchange, managed, node, ok, restore, send,
 };
-use crate::server::mesh::Mesh;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use serde_json::{Value, json};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 /// Creates a tenant with a rule and a credential, and returns the credential's path.
 fn onboard(rig: &mut Rig) -> String {
@@ -28,7 +30,7 @@ fn partitioned() -> (Rig, Rig, String) {
     let (mut one, mut other) = (node(0), node(1));
     let credential = onboard(&mut one);
     exchange(&mut one, &mut other);
-    set_clock(&mut other, UNIX + 365 * 86_400);
+    other.set_clock(UNIX + 365 * 86_400);
     (one, other, credential)
 }
 
@@ -157,7 +159,7 @@ fn lists_are_filtered_by_prefix_state_and_metadata() {
         ok(rig, &format!("PUT /rules/{name}"), "{}");
         ok(rig, &format!("PUT /domains/{name}.test"), &json!({ "endpoint": name }).to_string());
     }
-    set_clock(rig, UNIX + 1);
+    rig.set_clock(UNIX + 1);
     for (list, query, field, expected) in [
         ("tenants", "prefix=B&state=suspended", "name", &["b1", "b3"][..]),
         ("tenants", "metadata=id=cus_b2", "name", &["b2"]),
@@ -253,12 +255,12 @@ fn change_is_confirmed_only_when_it_is_enforced_and_stored() {
 
 #[test]
 fn creation_fails_while_a_node_would_not_enforce_the_object() {
-    let mut mesh = Mesh::with(&[0, 0], |node| node.management = true);
-    let at = send(&mut mesh.nodes[0], "PUT /tenants/acme", "", "");
-    mesh.pass(3);
-    let (status, json) = response(&mut mesh.nodes[0], at);
+    let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+    let at = send(&mut cluster.nodes[0], "PUT /tenants/acme", "", "");
+    cluster.pass(SECOND * 3);
+    let (status, json) = response(&mut cluster.nodes[0], at);
     assert_eq!((status, &json["code"]), (409, &json!("unsupported_node")));
-    assert_eq!(mesh.request(0, "GET /tenants/acme").0, 404);
+    assert_eq!(cluster.request(0, "GET /tenants/acme").0, 404);
 }
 
 #[test]
@@ -426,7 +428,7 @@ fn backup_fills_an_empty_node_and_undoes_no_deletion() {
 fn audit_log_lists_changes_in_order_although_the_clock_steps_back() {
     let rig = &mut node(0);
     ok(rig, "PUT /tenants/acme", "");
-    set_clock(rig, UNIX - 60);
+    rig.set_clock(UNIX - 60);
     for _ in 0..2 {
         ok(rig, "PATCH /tenants/acme", r#"{"suspended": true}"#);
     }

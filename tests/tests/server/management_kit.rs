@@ -2,42 +2,34 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{response, settings};
+use crate::server::kit::admin::response;
 use crate::server::kit::{At, Rig};
 use pico_core::auth::Grant;
-use pico_core::host::{Input, Port};
-use pico_core::server::Settings;
-use pico_core::{Machine as _, UnixTime};
+use pico_core::host::Port;
 use serde_json::Value;
 use std::time::Duration;
 
 /// The wall-clock time of a new node, in Unix seconds.
 pub(crate) const UNIX: u64 = 1_800_000_000;
 
-/// Returns a standalone node with two workers, whose admin port accepts every token as `ann`'s.
-pub(crate) fn node(number: u16) -> Rig {
-    managed(Rig::with(2, Settings { tokens: vec![Port::Admin], ..settings(number) }))
+/// Returns a single server with two workers, whose admin port accepts every token as `ann`'s.
+pub(crate) fn node(number: usize) -> Rig {
+    managed(Rig::numbered(number, 2, |config| config.token_ports = vec![Port::Admin]))
 }
 
-/// Restarts a node with the management API.
-pub(crate) fn managed(rig: Rig) -> Rig {
-    let mut rig = rig.with_details().reconfigured(|node| node.management = true);
+/// Sets a node's wall clock, and makes it accept every token as `ann`'s.
+pub(crate) fn managed(mut rig: Rig) -> Rig {
     let lasts = Duration::from_hours(100_000);
     rig.grant = Some(Grant { name: "ann".into(), lasts, ..Grant::default() });
-    set_clock(&mut rig, UNIX);
+    rig.set_clock(UNIX);
     rig
-}
-
-pub(crate) fn set_clock(rig: &mut Rig, unix: u64) {
-    rig.node.handle(rig.now, Input::Wall(UnixTime::from_unix(unix)));
-    (0..rig.workers.len())
-        .for_each(|worker| rig.input(worker, Input::Wall(UnixTime::from_unix(unix))));
 }
 
 /// Sends a request such as `PUT /tenants/acme`. Each of the `headers` ends with CRLF.
 pub(crate) fn send(rig: &mut Rig, line: &str, headers: &str, body: &str) -> At {
     let (at, length) = (rig.accept(0, Port::Admin), body.len());
-    let head = format!("{line} HTTP/1.1\r\nhost: n\r\nauthorization: Bearer t\r\n{headers}");
+    let head =
+        format!("{line} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer t\r\n{headers}");
     rig.receive(at, format!("{head}content-length: {length}\r\n\r\n").as_bytes());
     body.as_bytes().chunks(16 << 10).for_each(|piece| rig.receive(at, piece));
     at

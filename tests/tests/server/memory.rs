@@ -1,6 +1,5 @@
 //! A node keeps the data of stalled transfers within its memory budget (`spec/memory.md`).
 
-use crate::server::cluster_queries::settings;
 use crate::server::http2::{frame, request};
 use crate::server::kit::{Agent, At, Rig, data};
 use crate::server::reached_limits::{listed, logged};
@@ -19,8 +18,7 @@ const RST_STREAM: u8 = 3;
 /// and resets any call above 20.6.
 fn node() -> (Rig, MemoryBudget) {
     let budget = MemoryBudget::new(33 * BODY);
-    let rig = Rig::with(1, settings(0)).with_details();
-    (rig.reconfigured(|config| config.memory = budget.clone()), budget)
+    (Rig::with(1, |config| config.memory = budget.clone()), budget)
 }
 
 fn get(rig: &mut Rig, endpoint: &str) -> At {

@@ -43,7 +43,6 @@ mod managed_rules;
 mod management;
 mod management_kit;
 mod memory;
-mod mesh;
 mod node_lifecycle;
 mod outages;
 mod overload;

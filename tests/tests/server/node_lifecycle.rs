@@ -1,14 +1,13 @@
 //! The life cycle of a node's control plane, from its first DNS lookup to its shutdown.
 
-use crate::server::kit::gossip_settings;
+use crate::server::kit::{default_config, gossip_settings, instance_id};
 use core::time::Duration;
 use pico_core::host::{Action, Input};
-use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
+use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{Departure, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::routing::{Change, Target, Upstream};
-use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
@@ -33,7 +32,7 @@ fn a_tunnel() -> Message {
 #[test]
 fn node_emits_no_actions_after_shutdown() {
     let mut node =
-        ControlPlane::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1)).unwrap();
+        ControlPlane::new(Instant::ZERO, &default_config(0), &Seed::from_u64(1)).unwrap();
     drain(&mut node);
     tell(&mut node, Message::drain());
     tell(&mut node, Message::ControlPlane(ToControlPlane::WorkerIdle(WorkerId(0))));
@@ -47,13 +46,11 @@ fn node_emits_no_actions_after_shutdown() {
 
 #[test]
 fn tick_leaves_no_expired_deadline() {
-    let gossip = gossip_settings("one", InstanceId(1), ([10, 0, 0, 1], 8004).into());
-    let join = vec![("nodes.test".to_owned(), 8004)];
-    let settings = Settings { boot: InstanceId(1), ..Settings::default() };
     let mut now = Instant::ZERO;
-    let mut config = NodeConfig::from(settings);
-    config.gossip = Some(gossip);
-    config.seeds = join;
+    let mut config = NodeConfig::minimal();
+    config.instance_id = instance_id(0);
+    config.gossip = Some(gossip_settings(0));
+    config.seeds = vec![("nodes.test".to_owned(), 8004)];
     let mut node = ControlPlane::new(now, &config, &Seed::from_u64(1)).unwrap();
     for _ in 0..100 {
         node.tick(now);

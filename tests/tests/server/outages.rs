@@ -1,21 +1,20 @@
 //! A node holds the sessions of a silent tunnel, and otherwise treats the tunnel as closed.
 
 use crate::server::kit::stream_events::{GET, POST, body};
-use crate::server::kit::{Agent, At, Rig, data};
+use crate::server::kit::{Agent, At, Rig, data, join_cluster};
 use pico_core::host::{Address, Host as _};
 use pico_core::id::{StreamId, WorkerId};
 use pico_core::internal::server::ToWorker;
 use pico_core::log_event::LogEvent;
-use pico_core::node::Message;
+use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _, Reason, rpc, tunnel};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Opens a WebSocket through an agent.
-fn session(settings: Settings) -> (Rig, Agent, At, StreamId) {
-    let mut rig = Rig::with(1, settings);
+fn session(change: impl FnOnce(&mut NodeConfig)) -> (Rig, Agent, At, StreamId) {
+    let mut rig = Rig::with(1, change);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let upgrade = "\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
     let client = rig.ask(0, &GET.replace("\r\n\r\n", upgrade));
@@ -41,9 +40,9 @@ fn pass_while_sending(rig: &mut Rig, agent: &mut Agent, stream: StreamId, second
     }
 }
 
-fn with_write_timeout(seconds: u64) -> Settings {
+fn with_write_timeout(seconds: u64) -> impl Fn(&mut NodeConfig) + use<> {
     let limits = Limits { tunnel_write_timeout: Duration::from_secs(seconds), ..Limits::default() };
-    Settings { limits: Arc::new(limits), ..Settings::default() }
+    move |config| config.limits = Arc::new(limits.clone())
 }
 
 fn unregistered(rig: &Rig) -> Vec<Reason> {
@@ -55,7 +54,7 @@ fn unregistered(rig: &Rig) -> Vec<Reason> {
 
 #[test]
 fn session_survives_an_outage_and_the_retransmission_backoff() {
-    let (mut rig, mut agent, client, stream) = session(Settings::default());
+    let (mut rig, mut agent, client, stream) = session(|_| {});
     let (start, conn) = (rig.now, agent.at.1);
     rig.receive(client, b"ping");
     pass(&mut rig, 195);
@@ -77,7 +76,7 @@ fn session_survives_an_outage_and_the_retransmission_backoff() {
 #[test]
 fn session_delays_neither_errors_nor_status_nor_the_release_of_quota() {
     let quotas = Quotas { most: [(Quota::EndpointTunnels, 1)].into(), workers: 1 };
-    let (mut rig, mut old, ..) = session(Settings { quotas, ..Settings::default() });
+    let (mut rig, mut old, ..) = session(|config| config.quotas = quotas);
     let waiting = rig.ask(0, POST);
     pass(&mut rig, 20);
     assert!(rig.text(waiting).contains("upstream_lost"));
@@ -94,7 +93,7 @@ fn session_delays_neither_errors_nor_status_nor_the_release_of_quota() {
 
 #[test]
 fn hold_outlasts_the_write_timeout_but_is_limited() {
-    let (mut rig, agent, client, _) = session(Settings::default());
+    let (mut rig, agent, client, _) = session(|_| {});
     rig.stall(agent.at);
     pass(&mut rig, 209);
     assert!(!rig.closed.contains(&client));
@@ -104,7 +103,7 @@ fn hold_outlasts_the_write_timeout_but_is_limited() {
 
 #[test]
 fn write_timeout_retires_the_tunnel_in_a_one_way_outage() {
-    let (mut rig, mut agent, client, stream) = session(Settings::default());
+    let (mut rig, mut agent, client, stream) = session(|_| {});
     rig.stall(agent.at);
     rig.receive(client, b"ping");
     pass_while_sending(&mut rig, &mut agent, stream, 29);
@@ -141,7 +140,7 @@ fn short_write_timeout_closes_a_retired_tunnel() {
 #[test]
 fn silent_tunnel_closes_when_the_node_drains_or_its_last_session_ends() {
     for drains in [true, false] {
-        let (mut rig, agent, client, _) = session(Settings::default());
+        let (mut rig, agent, client, _) = session(join_cluster);
         pass(&mut rig, 30);
         if drains {
             rig.drain();
@@ -155,7 +154,7 @@ fn silent_tunnel_closes_when_the_node_drains_or_its_last_session_ends() {
 
 #[test]
 fn operator_can_disconnect_a_retired_tunnel() {
-    let (mut rig, agent, client, _) = session(Settings::default());
+    let (mut rig, agent, client, _) = session(|_| {});
     pass(&mut rig, 30);
     let message = Message::Worker(ToWorker::Disconnect("a".parse().unwrap()));
     rig.write_to(Address::Worker(WorkerId(0)), message);
@@ -166,7 +165,7 @@ fn operator_can_disconnect_a_retired_tunnel() {
 #[test]
 fn configured_heartbeat_closes_the_tunnel_after_two_intervals() {
     let limits = Arc::new(Limits { heartbeat: Duration::from_secs(3), ..Limits::default() });
-    let (mut rig, agent, ..) = session(Settings { limits, ..Settings::default() });
+    let (mut rig, agent, ..) = session(|config| config.limits = limits);
     pass(&mut rig, 8);
     assert!(rig.closed.contains(&agent.at));
 }

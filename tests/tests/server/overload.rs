@@ -5,7 +5,6 @@
 use crate::server::kit::{Agent, At, Rig};
 use pico_core::Instant;
 use pico_core::host::{Host as _, Input, Notice, Port};
-use pico_core::server::Settings;
 use std::time::Duration;
 
 /// A request that the worker answers itself, in two parts.
@@ -43,7 +42,7 @@ fn moving(rig: &mut Rig, agents: &mut [Agent]) -> usize {
 
 #[test]
 fn overloaded_worker_sheds_a_quarter_of_active_clients_and_no_other_connections() {
-    let mut rig = Rig::with(1, Settings { agents_at_proxy: true, ..Settings::default() });
+    let mut rig = Rig::with(1, |config| config.agents_on_proxy_port = true);
     let idle = [(); 4].map(|()| rig.ask(0, START));
     let since = pause(&mut rig);
     let mut agents = [(); 4].map(|()| Agent::online_at_proxy(&mut rig, 0, "a"));

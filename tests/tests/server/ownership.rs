@@ -2,16 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
 use crate::server::credentials::{PLAIN, call_as, create, online, register, sign};
 use crate::server::kit::{Agent, Rig, data};
-use crate::server::management_kit::{UNIX, call, exchange, managed, ok, set_clock};
+use crate::server::management_kit::{UNIX, call, exchange, managed, ok};
 use crate::server::ports::ported;
 use crate::server::tcp::accept;
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::node::{PortRange, SecurityLevel};
 use pico_core::routing::PublicUrl;
-use pico_core::server::Settings;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -20,10 +18,11 @@ const MANAGE: &str = r#"{"scope": "manage"}"#;
 const LEVELS: [SecurityLevel; 2] = [SecurityLevel::One, SecurityLevel::Two];
 
 /// Returns a node with the tenant `acme`, on which a signed token covers all names.
-pub(super) fn node(number: u16, level: SecurityLevel) -> Rig {
+pub(super) fn node(number: usize, level: SecurityLevel) -> Rig {
     let tokens = vec![Port::Admin, Port::Upstream];
-    let settings = Settings { tokens, agents_at_proxy: true, ..settings(number) };
-    let mut rig = managed(Rig::with(2, settings).with_history().reconfigured(|config| {
+    let mut rig = managed(Rig::numbered(number, 2, |config| {
+        config.token_ports = tokens;
+        config.agents_on_proxy_port = true;
         config.security_level = level;
         config.public_url = Some(PublicUrl::parse("http://*.pico.test").unwrap());
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 100..=101));
@@ -77,7 +76,7 @@ fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
     let [mut one, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
     create(&mut one, PLAIN);
     ok(&mut one, "PUT /rules/git", PASSWORD);
-    set_clock(&mut other, UNIX + 1);
+    other.set_clock(UNIX + 1);
     ok(&mut other, "PUT /tenants/git", "");
     exchange(&mut one, &mut other);
     ok(&mut other, "DELETE /tenants/git", "");
@@ -88,7 +87,7 @@ fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
 fn rule_from_a_late_clock_is_deleted_with_its_tenant() {
     let [mut late, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
     create(&mut late, PLAIN);
-    set_clock(&mut other, UNIX + 10);
+    other.set_clock(UNIX + 10);
     ok(&mut other, "PUT /tenants/git", "");
     exchange(&mut late, &mut other);
     ok(&mut late, "PUT /rules/git-own", PASSWORD);
@@ -143,7 +142,7 @@ fn second_holder_of_plain_names_is_refused_or_reported() {
         let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 1}"#);
         ok(rig, "PUT /tenants/bob", "");
         assert_eq!(call(rig, "POST /tenants/bob/credentials", PLAIN).0 == 201, is_shared);
-        set_clock(rig, UNIX + 1);
+        rig.set_clock(UNIX + 1);
         ok(rig, "POST /tenants/bob/credentials", PLAIN);
         let (status, response) = call(rig, &format!("PATCH {loan}"), r#"{"lifetime": 9}"#);
         assert_eq!(status, if is_shared { 200 } else { 409 });
@@ -159,7 +158,7 @@ fn tenant_extends_only_what_it_could_create() {
     let (ordinary, _) = create(rig, MANAGE);
     let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 99}"#);
     ok(rig, "POST /revocations?endpoint=acme-db", "");
-    set_clock(rig, UNIX + 9);
+    rig.set_clock(UNIX + 9);
     let (holder, _) = create(rig, PLAIN);
     let (_, later) = create(rig, r#"{"lifetime": 99}"#);
     for path in [loan, later] {

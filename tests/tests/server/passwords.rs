@@ -6,7 +6,7 @@ use pico_core::endpoints::{EndpointRule, EndpointRules, PasswordCheck};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
-use pico_core::node::Message;
+use pico_core::node::{Message, NodeConfig};
 use pico_core::routing::Hosts;
 use pico_core::server::{self, Settings};
 use pico_core::{Instant, Machine as _, Seed};
@@ -18,9 +18,13 @@ fn rules(all: Vec<EndpointRule>) -> Arc<EndpointRules> {
     Arc::new(EndpointRules::new(all, Hosts::default()))
 }
 
-fn settings() -> Settings {
-    let endpoints = rules(vec![rule("a*", ANN), rule("b", ANN)]);
-    Settings { endpoints, tokens: vec![Port::Proxy], ..Settings::default() }
+fn initial_rules() -> Arc<EndpointRules> {
+    rules(vec![rule("a*", ANN), rule("b", ANN)])
+}
+
+fn protect(config: &mut NodeConfig) {
+    config.rules = initial_rules().rules();
+    config.token_ports = vec![Port::Proxy];
 }
 
 fn request(endpoint: &str, authorization: &str) -> String {
@@ -60,7 +64,7 @@ fn assert_served(rig: &mut Rig, agent: &mut Agent, client: At) {
 
 #[test]
 fn password_check_is_shared_and_cached_until_the_user_changes() {
-    let mut rig = Rig::with(1, settings());
+    let mut rig = Rig::with(1, protect);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let right = [(); 3].map(|()| log_in(&mut rig, "a", "ann:password"));
     let wrong = ["ann:wrong", "eve:password"].map(|it| log_in(&mut rig, "a", it));
@@ -86,7 +90,7 @@ fn password_check_is_shared_and_cached_until_the_user_changes() {
 
 #[test]
 fn a_flood_of_wrong_passwords_affects_only_new_logins_under_its_rule() {
-    let mut rig = Rig::with(1, settings());
+    let mut rig = Rig::with(1, protect);
     let endpoints = vec![EndpointPattern::parse("*").expect("a pattern")];
     rig.grant = Some(Grant { endpoints, lasts: Duration::from_mins(1), ..Grant::default() });
     let [mut a, mut b, mut c] = ["a", "b", "c"].map(|name| Agent::online(&mut rig, 0, name));
@@ -109,7 +113,7 @@ fn a_flood_of_wrong_passwords_affects_only_new_logins_under_its_rule() {
 
 #[test]
 fn late_result_of_a_timed_out_check_does_not_authenticate_another_password() {
-    let mut rig = Rig::with(1, settings());
+    let mut rig = Rig::with(1, protect);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = log_in(&mut rig, "a", "ann:password");
     rig.pass(Duration::from_secs(10));
@@ -129,7 +133,9 @@ fn late_result_of_a_timed_out_check_does_not_authenticate_another_password() {
 #[test]
 fn compat_worker_answers_503_for_hashed_passwords() {
     let (start, seed) = (Instant::ZERO, Seed::from_u64(1));
-    let mut worker = server::Worker::new(start, WorkerId(0), Arc::new(settings()), &seed);
+    let settings =
+        Settings { endpoints: initial_rules(), tokens: vec![Port::Proxy], ..Settings::default() };
+    let mut worker = server::Worker::new(start, WorkerId(0), Arc::new(settings), &seed);
     let (conn, peer) = (ConnIds::new(Side::Accepted).issue(), ([192, 0, 2, 7], 5).into());
     worker.handle(start, Input::Accepted { conn, port: Port::Proxy, peer });
     let bytes = request("a", &basic("ann:password")).as_bytes().into();

@@ -1,28 +1,25 @@
 //! Reservations, assignments and the status of public ports (`spec/ports.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
 use crate::server::credentials::{self, PLAIN, create};
 use crate::server::domains::call_as;
 use crate::server::kit::Rig;
-use crate::server::management_kit::{
-    UNIX, backup, call, exchange, managed, node, ok, restore, set_clock,
-};
+use crate::server::management_kit::{UNIX, backup, call, exchange, managed, node, ok, restore};
 use pico_core::event::Event;
 use pico_core::host::{Host as _, Port};
 use pico_core::node::PortRange;
 use pico_core::routing::PublicUrl;
-use pico_core::server::Settings;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const MONTH: u64 = 30 * 24 * 60 * 60;
 
 /// Returns a node with the ports from 100 to `last`.
-pub(crate) fn ported(number: u16, last: u16) -> Rig {
+pub(crate) fn ported(number: usize, last: u16) -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.test");
-    let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(number) };
-    managed(Rig::with(2, settings).reconfigured(|config| {
+    managed(Rig::numbered(number, 2, |config| {
+        config.token_ports = vec![Port::Admin];
+        config.public_url = public_url;
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 100..=last));
     }))
 }
@@ -152,10 +149,10 @@ fn released_port_rests_if_it_has_ever_been_open() {
         }
         ok(rig, release, r#"{"ports": 0}"#);
         assert_eq!(open(rig), [""; 0]);
-        set_clock(rig, UNIX + MONTH - 1);
+        rig.set_clock(UNIX + MONTH - 1);
         assert_eq!(reserve(rig, "acme", 2).1["port_ranges"], "101", "{release}");
         assert_eq!(call(rig, "PUT /ports/100", r#"{"endpoint": "acme"}"#).0, 409);
-        set_clock(rig, UNIX + MONTH);
+        rig.set_clock(UNIX + MONTH);
         assert_eq!(reserve(rig, "bob", 1).1["port_ranges"], "100");
     }
 }
@@ -196,7 +193,7 @@ fn restore_returns_a_used_port_that_a_replacement_server_has_only_reserved() {
     let (old, new) = &mut (ported(0, 101), ported(1, 101));
     reserve(old, "acme", 2);
     ask(old, "acme", "tcp");
-    set_clock(new, UNIX + 100);
+    new.set_clock(UNIX + 100);
     reserve(new, "bob", 2);
     for _ in 0..2 {
         restore(new, &backup(old));
@@ -219,7 +216,7 @@ fn merge_after_a_partition_opens_nothing_that_either_side_lacks() {
         ask(one, "acme", "tcp");
         exchange(one, other);
         ok(other, line, body);
-        set_clock(one, UNIX + 100);
+        one.set_clock(UNIX + 100);
         ask(one, "acme", "udp");
         exchange(one, other);
         assert_eq!([open(one), open(other)], [expected; 2], "{line} {body}");

@@ -2,9 +2,11 @@
 
 use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig};
-use crate::server::mesh::Mesh;
 use pico_core::host::Port;
 use pico_core::node::SecurityLevel;
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
 
 fn online(rig: &mut Rig, worker: usize, protection: &str) -> Agent {
     Agent::open(
@@ -41,7 +43,7 @@ fn an_agent_is_on_standby_only_while_a_better_protected_agent_serves() {
         (SecurityLevel::Two, "password", "exclusive", false),
     ] {
         let case = (level, weak, strong);
-        let mut rig = Rig::new(2).reconfigured(|config| config.security_level = level);
+        let mut rig = Rig::with(2, |config| config.security_level = level);
         let mut agents = [weak, strong, weak].map(|protection| online(&mut rig, 1, protection));
         for agent in &mut agents {
             agent.pump(&mut rig);
@@ -72,26 +74,27 @@ fn a_node_that_states_no_protection_gets_no_requests_beside_an_exclusive_agent()
 #[test]
 fn precedence_applies_across_nodes_to_ids_of_any_length() {
     for length in [124, 125, 128] {
-        let (mut mesh, id) = (Mesh::new(&[0, 0]), "a".repeat(length));
+        let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+        let id = "a".repeat(length);
         let target = format!("/pico/v1/listener/{id}");
         let mut agents = [(0, "yield"), (1, "password")].map(|(node, protection)| {
             let header = Some(("X-Pico-Protection", protection));
-            Agent::open(&mut mesh.nodes[node], 0, Port::Upstream, &target, header)
+            Agent::open(&mut cluster.nodes[node], 0, Port::Upstream, &target, header)
         });
         let id = id.parse().unwrap();
         for is_protected in [true, false] {
             for _ in 0..3 {
-                mesh.pass(1);
+                cluster.pass(SECOND);
                 let online = 1 + usize::from(is_protected);
-                for (agent, rig) in agents.iter_mut().zip(&mut mesh.nodes).take(online) {
+                for (agent, rig) in agents.iter_mut().zip(&mut cluster.nodes).take(online) {
                     agent.pump(rig);
                 }
             }
-            let upstreams = mesh.nodes[0].node.routes().get(&id).iter();
+            let upstreams = cluster.nodes[0].node.routes().get(&id).iter();
             let are_remote: Vec<_> = upstreams.map(|it| it.place.is_remote()).collect();
             assert_eq!(are_remote, [is_protected], "{length}");
             if is_protected {
-                mesh.nodes[1].lose(agents[1].at);
+                cluster.nodes[1].lose(agents[1].at);
             }
         }
     }
@@ -157,14 +160,14 @@ fn filter_displaces_only_an_agent_that_states_no_restrictions() {
         ("1", "password", "", true),
     ] {
         for node in [0, 1] {
-            let mut mesh = Mesh::new(&[0, 0]);
-            let mut first = reporting(&mut mesh.nodes[0], "yield", ("X-Pico-Filtered", filter));
+            let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+            let mut first = reporting(&mut cluster.nodes[0], "yield", ("X-Pico-Filtered", filter));
             let header = ("X-Pico-Filtered", other_filter);
-            let mut other = reporting(&mut mesh.nodes[node], other_protection, header);
+            let mut other = reporting(&mut cluster.nodes[node], other_protection, header);
             for _ in 0..3 {
-                mesh.pass(1);
-                first.pump(&mut mesh.nodes[0]);
-                other.pump(&mut mesh.nodes[node]);
+                cluster.pass(SECOND);
+                first.pump(&mut cluster.nodes[0]);
+                other.pump(&mut cluster.nodes[node]);
             }
             let case = (filter, other_protection, other_filter, node);
             assert_eq!(first.tunnel.take_access().unwrap().standby, yields, "{case:?}");
@@ -182,7 +185,7 @@ fn generated_name_belongs_to_its_first_machine_at_level_two() {
         (SecurityLevel::Two, "", "yield", true),
         (SecurityLevel::One, "1", "yield", true),
     ] {
-        let mut rig = Rig::new(2).reconfigured(|config| config.security_level = level);
+        let mut rig = Rig::with(2, |config| config.security_level = level);
         let mut first = reporting(&mut rig, "yield", ("X-Pico-Machine", "2"));
         let mut second = reporting(&mut rig, protection, ("X-Pico-Machine", machine));
         first.pump(&mut rig);
@@ -197,7 +200,7 @@ fn generated_name_belongs_to_its_first_machine_at_level_two() {
 #[test]
 fn open_agent_does_not_inherit_a_generated_name_from_a_protected_machine() {
     for (protection, takes_over) in [("exclusive", false), ("yield", true)] {
-        let mut rig = Rig::new(2).reconfigured(|config| config.security_level = SecurityLevel::Two);
+        let mut rig = Rig::with(2, |config| config.security_level = SecurityLevel::Two);
         let holder = reporting(&mut rig, protection, ("X-Pico-Machine", "1"));
         let headers = [
             ("X-Pico-Access", "1"),
@@ -219,17 +222,18 @@ fn open_agent_does_not_inherit_a_generated_name_from_a_protected_machine() {
 fn nodes_agree_on_the_machine_of_a_generated_name() {
     // Without a head start, the lower machine ID wins.
     for (head_start, holder) in [(2, 0), (0, 1)] {
-        let mut mesh = Mesh::with(&[0, 0], |config| config.security_level = SecurityLevel::Two);
-        let first = reporting(&mut mesh.nodes[0], "", ("X-Pico-Machine", "2"));
-        mesh.pass(head_start);
-        let mut agents = [first, reporting(&mut mesh.nodes[1], "", ("X-Pico-Machine", "1"))];
+        let mut cluster =
+            Cluster::with_clocks(&[0, 0], |config| config.security_level = SecurityLevel::Two);
+        let first = reporting(&mut cluster.nodes[0], "", ("X-Pico-Machine", "2"));
+        cluster.pass(SECOND * head_start);
+        let mut agents = [first, reporting(&mut cluster.nodes[1], "", ("X-Pico-Machine", "1"))];
         for _ in 0..3 {
-            mesh.pass(1);
-            for (agent, rig) in agents.iter_mut().zip(&mut mesh.nodes) {
+            cluster.pass(SECOND);
+            for (agent, rig) in agents.iter_mut().zip(&mut cluster.nodes) {
                 agent.pump(rig);
             }
         }
-        for (index, rig) in mesh.nodes.iter().enumerate() {
+        for (index, rig) in cluster.nodes.iter().enumerate() {
             let upstreams = rig.node.routes().get(&"a".parse().unwrap());
             assert_eq!(upstreams.len(), 1);
             assert_eq!(upstreams[0].place.is_remote(), index != holder);

@@ -2,12 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{Net, get, http, response, send, settings};
 use crate::server::history_kit::{agent, id};
 use crate::server::isolation::joining;
-use crate::server::kit::{Agent, Rig, data};
+use crate::server::kit::admin::{get, http, response, send};
+use crate::server::kit::{Agent, Cluster, Rig, data};
 use crate::server::management_kit::{self, call, managed, node};
-use crate::server::mesh::Mesh;
 use pico_core::event::Event;
 use pico_core::host::{Address, Fault, Host as _, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
@@ -17,7 +16,6 @@ use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::routing::Target;
 use pico_core::rpc;
-use pico_core::server::Settings;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -25,7 +23,7 @@ const PATH: &str = "/status/problems?limit=2";
 const SECOND: Duration = Duration::from_secs(1);
 
 fn rig() -> Rig {
-    Rig::with(1, settings(0)).with_details().with_history()
+    Rig::new(1)
 }
 
 /// Returns each problem as its kind, reason and names.
@@ -97,7 +95,7 @@ fn an_agent_that_stops_responding_may_be_frozen_or_have_lost_its_network() {
 
 #[test]
 fn without_a_history_the_traffic_shows_lost_endpoints() {
-    let mut rig = Rig::with(1, settings(0)).with_details();
+    let mut rig = Rig::with(1, |config| config.history = None);
     let agent = serve(&mut rig, "shop", 200);
     assert_eq!(problems(&mut rig), [""; 0]);
     rig.lose(agent.at);
@@ -190,6 +188,9 @@ fn a_service_that_hangs_until_its_clients_leave_is_failing() {
 fn a_write_that_hangs_is_listed_until_it_ends() {
     let mut rig = managed(node(0).with_storage());
     let problems = |rig: &mut Rig| lines(&call(rig, "GET /status/problems", "").1);
+    while rig.batches.pop().is_some() {
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(true)));
+    }
     let _waiting = management_kit::send(&mut rig, "PUT /rules/a", "", "{}");
     rig.pass(SECOND * 9);
     assert_eq!(problems(&mut rig), [""; 0]);
@@ -201,13 +202,13 @@ fn a_write_that_hangs_is_listed_until_it_ends() {
 
 #[test]
 fn a_pause_is_logged_once_and_does_not_count_as_a_hanging_write() {
-    let settings = Settings { tokens: vec![Port::Admin], ..settings(0) };
-    let mut rig = managed(Rig::among(1, settings).with_storage());
+    let mut rig =
+        managed(Rig::with(1, |config| config.token_ports = vec![Port::Admin]).with_storage());
     let problems = |rig: &mut Rig| lines(&call(rig, "GET /status/problems", "").1);
     let _waiting = management_kit::send(&mut rig, "PUT /rules/a", "", "{}");
     rig.pass(SECOND * 2);
     rig.tick(rig.now + SECOND * 35);
-    management_kit::set_clock(&mut rig, management_kit::UNIX + 37);
+    rig.set_clock(management_kit::UNIX + 37);
     assert_eq!(problems(&mut rig), [""; 0]);
     rig.pass(SECOND * 10);
     assert_eq!(problems(&mut rig), ["storage_failing n0"]);
@@ -224,8 +225,8 @@ fn a_pause_is_logged_once_and_does_not_count_as_a_hanging_write() {
 
 #[test]
 fn a_write_that_starts_right_after_a_pause_does_not_count_as_hanging() {
-    let settings = Settings { tokens: vec![Port::Admin], ..settings(0) };
-    let mut rig = managed(Rig::among(1, settings).with_storage());
+    let mut rig =
+        managed(Rig::with(1, |config| config.token_ports = vec![Port::Admin]).with_storage());
     let problems = |rig: &mut Rig| lines(&call(rig, "GET /status/problems", "").1);
     rig.pass(SECOND * 2);
     while rig.batches.pop().is_some() {
@@ -236,7 +237,7 @@ fn a_write_that_starts_right_after_a_pause_does_not_count_as_hanging() {
     rig.now = resumed_at;
     let _waiting = management_kit::send(&mut rig, "PUT /rules/a", "", "{}");
     assert_eq!(rig.batches.len(), 1);
-    management_kit::set_clock(&mut rig, management_kit::UNIX + 37);
+    rig.set_clock(management_kit::UNIX + 37);
     assert_eq!(problems(&mut rig), [""; 0]);
     while let Some(event) = rig.node.poll_event() {
         assert_ne!(event, Event::StorageStalled);
@@ -262,33 +263,32 @@ fn many_failing_certificates_are_one_problem() {
 
 #[test]
 fn wrong_clocks_and_failed_joins_are_listed() {
-    for (mut mesh, expected) in [
-        (Mesh::new(&[0, 0, -30]), "clock_skew n2"),
-        (Mesh::new(&[600, 0, 0]), "clock_skew n0"),
-        (Mesh::new(&[0, 600]), "clock_skew n1 n0"),
-        (joining(1, &[], Fault::Refused), "not_joined n0"),
+    for (mut cluster, expected) in [
+        (Cluster::with_clocks(&[0, 0, -30], |_| {}), vec!["clock_skew n2"]),
+        (Cluster::with_clocks(&[600, 0, 0], |_| {}), vec!["clock_skew n0"]),
+        (Cluster::with_clocks(&[0, 600], |_| {}), vec!["clock_skew n1 n0"]),
+        (joining(1, &[], Fault::Refused), vec!["not_joined n0", "rules_missing n0"]),
     ] {
-        assert_eq!(lines(&mesh.request(0, "GET /status/problems").1), [expected]);
+        assert_eq!(lines(&cluster.request(0, "GET /status/problems").1), expected);
     }
 }
 
 #[test]
 fn another_node_contributes_even_if_it_lacks_the_query() {
     for lacks in ["nothing", "/part/problems", "/part/"] {
-        let (mut net, mut other) = (Net::new(1), Rig::among(1, settings(1)).with_details());
-        let _agents = [Agent::online(&mut net.rig, 0, "shop"), serve(&mut other, "shop", 500)];
-        let operator = send(&mut net.rig, PATH);
-        while let Some(conn) = net.dials().remove(&1) {
-            net.serve(conn, |request| {
+        let mut cluster = Cluster::new(&[2, 1]);
+        let [rig, other] = &mut cluster.nodes[..] else { unreachable!() };
+        let _agents = [Agent::online(rig, 0, "shop"), serve(other, "shop", 500)];
+        let operator = send(rig, PATH);
+        while let Some(dial) = rig.take_dials().remove(&1) {
+            rig.serve(dial, |request| {
                 if String::from_utf8_lossy(request).contains(lacks) {
                     return http(404, "{}");
                 }
-                let at = other.accept(0, Port::Gossip);
-                other.receive(at, request);
-                other.bytes(at)
+                other.answer_peer(request)
             });
         }
-        let (_, body) = response(&mut net.rig, operator);
+        let (_, body) = response(rig, operator);
         if lacks == "/part/" {
             assert_eq!(body["missing"][0]["reason"], "unsupported");
         } else {

@@ -7,8 +7,8 @@ use crate::server::kit::{Agent, At, Rig};
 use crate::server::management_kit::{managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::log_event::LogEvent;
+use pico_core::node::NodeConfig;
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
@@ -18,9 +18,12 @@ const REGISTER: &str = "GET /pico/v1/listener/a HTTP/1.1\r\nHost: x\r\nUpgrade: 
      Connection: upgrade\r\nSec-WebSocket-Version: 13\r\n\
      Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n";
 
-fn bounded(most: &[(Quota, u32)]) -> Settings {
+fn bounded(most: &[(Quota, u32)]) -> impl Fn(&mut NodeConfig) + use<> {
     let quotas = Quotas { most: most.iter().copied().collect(), workers: 2 };
-    Settings { quotas, agents_at_proxy: true, ..Settings::default() }
+    move |config| {
+        config.quotas = quotas.clone();
+        config.agents_on_proxy_port = true;
+    }
 }
 
 /// Asserts that a connection received exactly one response, and returns its status.
@@ -70,19 +73,17 @@ fn per_address_connection_quota_applies_across_workers() {
 
 #[test]
 fn refusal_that_closes_the_connection_has_connection_close() {
-    let quotas = || bounded(&[(Quota::ClientConnections, 1), (Quota::AgentConnections, 1)]);
-    let full = || {
-        let limits = Limits { connections: 0, ..Limits::default() };
-        Settings { limits: limits.into(), ..Settings::default() }
-    };
-    for (settings, port, request, status) in [
+    let quotas =
+        || Rig::with(1, bounded(&[(Quota::ClientConnections, 1), (Quota::AgentConnections, 1)]));
+    let limits = Limits { connections: 0, ..Limits::default() };
+    let full = Rig::with(1, |config| config.limits = limits.into());
+    for (mut rig, port, request, status) in [
         (quotas(), Port::Proxy, GET, "429"),
         (quotas(), Port::Proxy, REGISTER, "429"),
         (quotas(), Port::Upstream, REGISTER, "429"),
-        (full(), Port::Proxy, GET, "503"),
-        (Settings::default(), Port::Upstream, GET, "404"),
+        (full, Port::Proxy, GET, "503"),
+        (Rig::new(1), Port::Upstream, GET, "404"),
     ] {
-        let mut rig = Rig::with(1, settings);
         let [_, refused] = [(); 2].map(|()| rig.accept(0, port));
         rig.receive(refused, request.as_bytes());
         let text = rig.text(refused).to_lowercase();
@@ -223,7 +224,7 @@ fn burst(rig: &mut Rig, request: &str) -> usize {
 fn simultaneous_burst_at_all_workers_shares_one_bucket() {
     for quota in [Quota::AddressRequests, Quota::EndpointRequests] {
         let quotas = Quotas { most: [(quota, 20)].into(), workers: 8 };
-        let mut rig = Rig::with(8, Settings { quotas, ..Settings::default() });
+        let mut rig = Rig::with(8, |config| config.quotas = quotas);
         let admitted = burst(&mut rig, GET);
         assert!((20..=38).contains(&admitted), "{quota:?}: {admitted}");
         rig.pass(Duration::from_secs(1));
@@ -235,8 +236,10 @@ fn simultaneous_burst_at_all_workers_shares_one_bucket() {
 #[test]
 fn tenant_rate_limit_counts_a_deferred_request_once_and_spares_other_tenants() {
     let quotas = Quotas { most: [(Quota::EndpointRequests, 250)].into(), workers: 8 };
-    let settings = Settings { quotas, tokens: vec![Port::Admin], ..Settings::default() };
-    let mut rig = managed(Rig::with(8, settings));
+    let mut rig = managed(Rig::with(8, |config| {
+        config.quotas = quotas;
+        config.token_ports = vec![Port::Admin];
+    }));
     ok(&mut rig, "PUT /tenants/a", r#"{"limits": {"requests": 200}}"#);
     ok(&mut rig, "PUT /tenants/b", r#"{"limits": {"requests": 20}}"#);
     let admitted = burst(&mut rig, &GET.replace("Endpoint: a", "Endpoint: b-web"));
@@ -267,7 +270,10 @@ fn call_that_times_out_while_it_waits_for_a_rate_limit_is_not_counted() {
     // The response timeout is shorter than the timeout of the wait itself.
     let response_timeout = Duration::from_secs(2);
     let limits = Limits { response_timeout, ..Limits::default() }.into();
-    let mut rig = Rig::with(2, Settings { limits, ..bounded(&[(Quota::EndpointRequests, 4)]) });
+    let mut rig = Rig::with(2, |config| {
+        bounded(&[(Quota::EndpointRequests, 4)])(config);
+        config.limits = limits;
+    });
     rig.deaf.insert(2);
     let clients = [(); 5].map(|()| rig.ask(0, GET));
     rig.pass(response_timeout);

@@ -3,9 +3,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{Net, get, response, send, settings};
 use crate::server::http2::{frame, request};
-use crate::server::kit::{Agent, Rig};
+use crate::server::kit::admin::get;
+use crate::server::kit::{Agent, Cluster, Rig};
 use crate::server::problems::{lines, problems};
 use pico_core::Limits;
 use pico_core::event::Event;
@@ -13,14 +13,13 @@ use pico_core::host::{Host as _, Input, Notice, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::ResourceLimit;
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::server::Settings;
 use std::sync::Arc;
 use std::time::Duration;
 
 const GET: &str = "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\n\r\n";
 
 fn limited(limits: Limits) -> Rig {
-    Rig::with(1, Settings { limits: Arc::new(limits), ..settings(0) }).with_details()
+    Rig::with(1, |config| config.limits = Arc::new(limits))
 }
 
 /// Returns the keys of the limits that the workers have logged since the previous call.
@@ -127,7 +126,7 @@ fn refused_http2_stream_is_reported() {
 fn rate_limit_names_an_endpoint_only_if_it_is_online() {
     for (is_online, name) in [(true, "a"), (false, "n0")] {
         let quotas = Quotas { most: [(Quota::EndpointRequests, 1)].into(), workers: 1 };
-        let mut rig = Rig::with(1, Settings { quotas, ..settings(0) }).with_details();
+        let mut rig = Rig::with(1, |config| config.quotas = quotas);
         let _agent = is_online.then(|| Agent::online(&mut rig, 0, "a"));
         for _ in 0..3 {
             rig.ask(0, GET);
@@ -138,21 +137,13 @@ fn rate_limit_names_an_endpoint_only_if_it_is_online() {
 
 #[test]
 fn limits_of_all_workers_and_nodes_are_one_problem_each() {
-    let mut net = Net::new(1);
-    let mut other = Rig::among(2, settings(1)).with_details();
-    notify(&mut net.rig, 0, ResourceLimit::Descriptors, None);
+    let mut cluster = Cluster::new(&[2, 2]);
+    notify(&mut cluster.nodes[0], 0, ResourceLimit::Descriptors, None);
     for worker in 0..2 {
-        notify(&mut other, worker, ResourceLimit::Descriptors, None);
-        notify(&mut other, worker, ResourceLimit::UdpReplies, Some("game"));
+        notify(&mut cluster.nodes[1], worker, ResourceLimit::Descriptors, None);
+        notify(&mut cluster.nodes[1], worker, ResourceLimit::UdpReplies, Some("game"));
     }
-    let operator = send(&mut net.rig, "/status/problems");
-    let conn = net.dials().remove(&1).unwrap();
-    net.serve(conn, |request| {
-        let at = other.accept(0, Port::Gossip);
-        other.receive(at, request);
-        other.bytes(at)
-    });
-    let (_, body) = response(&mut net.rig, operator);
+    let (_, body) = cluster.request(0, "GET /status/problems");
     let expected = ["limit_reached ulimit -n n0 n1", "limit_reached proxy.udp-reply-rate game"];
     assert_eq!(lines(&body), expected);
 }

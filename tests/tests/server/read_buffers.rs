@@ -8,7 +8,6 @@ use http::Method;
 use pico_core::head::RequestHead;
 use pico_core::host::Input;
 use pico_core::id::StreamId;
-use pico_core::server::Settings;
 use pico_core::{Machine as _, rpc, tunnel};
 
 const BUFFER: usize = 64 * 1024;
@@ -53,7 +52,7 @@ fn response_queued_for_another_worker_releases_the_read_buffer() {
 #[test]
 fn queued_body_of_a_relayed_request_releases_the_read_buffer() {
     for has_credit in [false, true] {
-        let mut rig = Rig::among(2, Settings { boot: instance_id(0), ..Settings::default() });
+        let mut rig = Rig::new(2);
         Agent::online(&mut rig, 1, "a");
         let mut link = Agent::link(&mut rig, 0, instance_id(1));
         rig.deaf.extend((!has_credit).then_some(1));

@@ -4,7 +4,7 @@
 
 use crate::server::credentials::{PLAIN, call_as, create, online, register, sign};
 use crate::server::kit::Rig;
-use crate::server::management_kit::{UNIX, backup, call, exchange, ok, restore, set_clock};
+use crate::server::management_kit::{UNIX, backup, call, exchange, ok, restore};
 use crate::server::ownership::{PASSWORD, admits, node, warning};
 use pico_core::internal::management::{decode_page, recovery_pages};
 use pico_core::node::SecurityLevel;
@@ -72,7 +72,7 @@ fn recovery_revives_no_revoked_credential_and_no_signed_token() {
     let page = save(rig, "acme")[0].to_string();
     ok(rig, "POST /revocations?endpoint=acme-db", "");
     ok(rig, "DELETE /tenants/acme", "");
-    set_clock(rig, UNIX + 100);
+    rig.set_clock(UNIX + 100);
     ok(rig, RECOVER, &page);
     ok(rig, "PATCH /tenants/acme", RESUME);
     assert_eq!(["acme", "acme-db"].map(|name| register(rig, name, &token)), [101, 403]);

@@ -1,13 +1,12 @@
 //! The port that redirects clients to `https://`: the table in `spec/tls.md`, and draining.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::server::kit::Rig;
+use crate::server::kit::{Rig, default_config, join_cluster};
 use pico_core::host::Port;
-use pico_core::server::Settings;
 use pico_sim::table;
 
 fn rig(port: u16) -> Rig {
-    Rig::with(1, Settings { redirect: Some(port), ..Settings::default() })
+    Rig::with(1, |config| config.https_port = Some(port))
 }
 
 /// Sends a request, asserts that the node closes the connection, and returns the response head in
@@ -46,10 +45,10 @@ fn redirect_omits_port_443_and_does_not_wait_for_the_body() {
 
 #[test]
 fn drain_closes_the_redirect_port_but_answers_open_connections() {
-    let mut rig = rig(443);
+    let mut rig = rig(443).reconfigured(join_cluster);
     let client = rig.accept(0, Port::Redirect);
     rig.drain();
-    rig.pass(Settings::default().drain_delay);
+    rig.pass(default_config(0).drain_delay);
     assert!(rig.unlistened.contains(&(0, Port::Redirect)));
     rig.receive(client, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n");
     assert!(rig.text(client).starts_with("HTTP/1.1 301 "));

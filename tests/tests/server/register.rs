@@ -2,16 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig, join_cluster};
 use bytes::BytesMut;
 use pico_core::Machine as _;
 use pico_core::host::{Input, Port};
-use pico_core::server::{Counters, Settings};
+use pico_core::node::NodeConfig;
+use pico_core::server::Counters;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
-fn shared() -> Settings {
-    Settings { agents_at_proxy: true, ..Settings::default() }
+fn shared(config: &mut NodeConfig) {
+    config.agents_on_proxy_port = true;
 }
 
 fn register(fields: &str) -> String {
@@ -20,7 +21,7 @@ fn register(fields: &str) -> String {
 
 #[test]
 fn agent_can_register_and_serve_on_the_proxy_port() {
-    let mut rig = Rig::with(2, shared());
+    let mut rig = Rig::with(2, shared).reconfigured(join_cluster);
     let mut agent = Agent::online_at_proxy(&mut rig, 0, "a");
     for worker in [0, 1] {
         let client = rig.ask(worker, GET);
@@ -46,7 +47,7 @@ const TUNNEL: &str = "Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket
 #[test]
 fn registration_with_an_origin_header_or_a_body_is_refused() {
     for port in [Port::Upstream, Port::Proxy] {
-        let mut rig = Rig::with(1, shared());
+        let mut rig = Rig::with(1, shared);
         for (more, status) in [
             ("Origin: https://elsewhere.example\r\n", "403"),
             ("Content-Length: 5\r\n", "400"),
@@ -63,7 +64,7 @@ fn registration_with_an_origin_header_or_a_body_is_refused() {
 #[test]
 fn connection_is_closed_if_eof_arrives_with_the_registration() {
     for port in [Port::Upstream, Port::Proxy] {
-        let mut rig = Rig::with(1, shared());
+        let mut rig = Rig::with(1, shared);
         let agent = rig.accept(0, port);
         // The worker receives both the handshake and the EOF before it is polled.
         let bytes = BytesMut::from(register(TUNNEL).as_bytes());
@@ -75,7 +76,7 @@ fn connection_is_closed_if_eof_arrives_with_the_registration() {
 
 #[test]
 fn registration_on_the_proxy_port_gets_503_during_a_drain() {
-    let mut rig = Rig::with(1, shared());
+    let mut rig = Rig::with(1, shared).reconfigured(join_cluster);
     let early = rig.accept(0, Port::Proxy);
     rig.drain();
     rig.receive(early, register(TUNNEL).as_bytes());
@@ -85,7 +86,7 @@ fn registration_on_the_proxy_port_gets_503_during_a_drain() {
 
 #[test]
 fn connection_can_send_client_requests_after_a_refused_registration() {
-    let mut rig = Rig::with(1, shared());
+    let mut rig = Rig::with(1, shared);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let both = rig.ask(0, &register(""));
     let text = rig.text(both);
@@ -99,8 +100,7 @@ fn connection_can_send_client_requests_after_a_refused_registration() {
 
 #[test]
 fn registration_path_is_forwarded_if_registration_is_off_or_an_endpoint_header_is_set() {
-    for (settings, fields) in [(Settings::default(), ""), (shared(), "X-Pico-Endpoint: b\r\n")] {
-        let mut rig = Rig::with(1, settings);
+    for (mut rig, fields) in [(Rig::new(1), ""), (Rig::with(1, shared), "X-Pico-Endpoint: b\r\n")] {
         let mut agent = Agent::online(&mut rig, 0, "b");
         let client = rig.ask(0, &register(fields));
         let (stream, head) = agent.called(&mut rig);
@@ -113,8 +113,7 @@ fn registration_path_is_forwarded_if_registration_is_off_or_an_endpoint_header_i
 #[test]
 fn agent_can_register_when_stalled_clients_fill_the_connection_limit() {
     let limits = pico_core::Limits { connections: 2, ..Default::default() };
-    let settings = pico_core::server::Settings { limits: limits.into(), ..Default::default() };
-    let mut rig = Rig::with(1, settings);
+    let mut rig = Rig::with(1, |config| config.limits = limits.into());
     let stalled = [(); 2].map(|()| rig.ask(0, "GET /p HTTP/1.1\r\n"));
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.receive(stalled[0], b"Host: a.x\r\n\r\n");

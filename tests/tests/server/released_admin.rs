@@ -3,10 +3,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
 use pico_core::auth::Grant;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
-use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::{Letter, Node, Settings, Worker};
 use pico_core::{Instant, Limits, Machine as _, Seed, UnixTime};
@@ -86,9 +85,14 @@ impl Released {
     }
 }
 
+fn settings() -> Settings {
+    let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
+    Settings { write, node_id: "n0".into(), boot: InstanceId(1), ..Settings::default() }
+}
+
 #[test]
 fn compat_node_serves_only_the_released_admin_routes() {
-    let mut node = Released::new(Settings { tokens: vec![Port::Admin], ..settings(0) });
+    let mut node = Released::new(Settings { tokens: vec![Port::Admin], ..settings() });
     node.expect("GET /metrics", 200, "content-type: application/openmetrics-text");
     node.expect("GET /status/nodes?node=n0", 200, "\"complete\": true");
     node.expect("GET /status/nodes?node=n9", 404, "unknown_node");
@@ -105,7 +109,7 @@ fn compat_node_serves_only_the_released_admin_routes() {
 
 #[test]
 fn compat_node_keeps_the_counters_of_an_unresponsive_worker() {
-    let mut node = Released::new(settings(0));
+    let mut node = Released::new(settings());
     node.accept(1, Port::Proxy);
     let open = "pico_connections{port=\"proxy\"} 1\n";
     node.expect("GET /metrics", 200, open);

@@ -1,7 +1,7 @@
 //! The revocation list of a node, and the admin requests that change it.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{At, Rig};
+use crate::server::kit::{At, Rig, default_config};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
@@ -9,7 +9,7 @@ use pico_core::id::{QueryId, WorkerId};
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
 use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
-use pico_core::node::{ControlPlane, Message, NodeConfig};
+use pico_core::node::{ControlPlane, Message};
 use pico_core::server::status::{Inquiry, Query};
 use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, UnixTime};
@@ -38,11 +38,6 @@ fn edit(edit: Edit) -> Input<Message> {
     Input::Letter(Message::ControlPlane(ToControlPlane::AdminRequest(Arc::new(request))))
 }
 
-pub(crate) fn settings(tokens: &[Port]) -> Settings {
-    let write = Some(pico_shell::admin::write as server::status::Write);
-    Settings { tokens: tokens.into(), write, ..Settings::default() }
-}
-
 /// Passes an input to a node, and returns the messages that the node sends.
 fn feed(node: &mut ControlPlane, input: Input<Message>) -> Vec<Message> {
     node.handle(Instant::ZERO, input);
@@ -61,7 +56,8 @@ fn changes(messages: &[Message]) -> Vec<Change> {
 }
 
 fn control_plane(tokens: &[Port]) -> ControlPlane {
-    let config = NodeConfig::from(settings(tokens));
+    let mut config = default_config(0);
+    config.token_ports = tokens.into();
     ControlPlane::new(Instant::ZERO, &config, &pico_core::Seed::from_u64(1)).unwrap()
 }
 
@@ -116,7 +112,9 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
 
 #[test]
 fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks() {
-    let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
+    let write = Some(pico_shell::admin::write as server::status::Write);
+    let settings = Settings { tokens: vec![Port::Proxy], write, ..Settings::default() };
+    let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings));
     for (name, count) in [("a", 1), ("b", 2)] {
         let query = Query::Revoke(subject(name, 9));
         let inquiry = Inquiry { by: WorkerId(0), ask: QueryId(1), query, node: None };
@@ -137,7 +135,7 @@ fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks()
 /// Returns a node with two workers that requires tokens on all ports.
 fn rig() -> Rig {
     let mut rig =
-        Rig::with(2, settings(&[Port::Proxy, Port::Upstream, Port::Admin])).with_details();
+        Rig::with(2, |config| config.token_ports = vec![Port::Proxy, Port::Upstream, Port::Admin]);
     set_time(&mut rig, NOW);
     rig
 }
@@ -219,7 +217,7 @@ fn a_revocation_is_confirmed_only_when_all_workers_enforce_it() {
 
 #[test]
 fn a_revocation_is_confirmed_only_when_it_is_stored() {
-    let mut rig = Rig::with(2, settings(&[Port::Admin])).with_details().with_storage();
+    let mut rig = Rig::with(2, |config| config.token_ports = vec![Port::Admin]).with_storage();
     set_time(&mut rig, NOW);
     // The second request is for the same revocation, and must not wait for the backoff.
     for (writes, success, status) in [(1, false, 500), (2, true, 200)] {

@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{self, Net, http, response, settings};
 use crate::server::history_kit::id;
 use crate::server::http2::{frame, headers};
-use crate::server::kit::{Agent, At, Rig, data};
+use crate::server::kit::admin::{self, http, response};
+use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use crate::server::management_kit::{backup, managed, ok};
 use crate::server::reached_limits::notify;
 use pico_core::host::{Address, Port};
@@ -15,7 +15,6 @@ use pico_core::internal::server::ToControlPlane;
 use pico_core::internal::{ResourceLimit, Role};
 use pico_core::node::{Message, PortRange};
 use pico_core::routing::PublicUrl;
-use pico_core::server::Settings;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -90,8 +89,9 @@ fn routes() -> impl Iterator<Item = (&'static str, &'static str, For)> {
 
 fn node() -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.test");
-    let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(0) };
-    managed(Rig::with(1, settings).with_history().reconfigured(|config| {
+    managed(Rig::with(1, |config| {
+        config.token_ports = vec![Port::Admin];
+        config.public_url = public_url;
         config.tenant_api = true;
         config.public_ports = Some(PortRange::new(Some([10, 0, 0, 1].into()), 100..=101));
         config.fixed_ports.push((([10, 0, 0, 1], 5432).into(), id("acme-db")));
@@ -140,7 +140,8 @@ fn send(rig: &mut Rig, port: Port, token: &str, (method, path, body): (&str, &st
     let (at, prefix) = (rig.accept(0, port), if port == Port::Proxy { API } else { "" });
     let token =
         if token.is_empty() { String::new() } else { format!("authorization: Bearer {token}\r\n") };
-    let head = format!("{method} {prefix}{path} HTTP/1.1\r\nhost: pico.test\r\n{token}");
+    let host = if port == Port::Admin { "localhost" } else { "pico.test" };
+    let head = format!("{method} {prefix}{path} HTTP/1.1\r\nhost: {host}\r\n{token}");
     rig.receive(at, format!("{head}content-length: {}\r\n\r\n{body}", body.len()).as_bytes());
     at
 }
@@ -297,23 +298,22 @@ fn new_tenant_sees_nothing_of_a_deleted_tenant_with_its_name() {
 
 #[test]
 fn other_nodes_filter_their_parts_and_older_nodes_contribute_nothing() {
-    let mut rig = managed(Rig::among(1, Settings { tokens: vec![Port::Admin], ..settings(0) }));
+    let mut rig = managed(Rig::with(1, |config| config.token_ports = vec![Port::Admin]));
     let token = credential(&mut rig, "acme", "manage");
-    let mut net = Net::around(rig, 2);
-    let mut other = Rig::among(1, settings(1)).with_details();
-    let _agents = ["acme", RIVAL].map(|name| populate(&mut other, name));
+    let mut cluster =
+        Cluster::of(vec![rig, Rig::numbered(1, 1, |_| {}), Rig::numbered(2, 1, |_| {})]);
+    let [rig, other, _] = &mut cluster.nodes[..] else { unreachable!() };
+    let _agents = ["acme", RIVAL].map(|name| populate(other, name));
     for path in ["/status/traffic", "/status/failures?limit=9", "/status/problems"] {
-        let at = send(&mut net.rig, Port::Admin, &token, ("GET", path, ""));
-        let dials = net.dials();
-        net.serve(dials[&1], |request| {
-            let at = other.accept(0, Port::Gossip);
-            other.receive(at, request);
-            let part = other.text(at);
+        let at = send(rig, Port::Admin, &token, ("GET", path, ""));
+        let dials = rig.take_dials();
+        rig.serve(dials[&1], |request| {
+            let part = String::from_utf8(other.answer_peer(request)).unwrap();
             assert!(part.contains("acme-api") && !part.contains(RIVAL), "{part}");
             part.into()
         });
-        net.serve(dials[&2], |_| http(400, "{}"));
-        let missing = &response(&mut net.rig, at).1["missing"];
+        rig.serve(dials[&2], |_| http(400, "{}"));
+        let missing = &response(rig, at).1["missing"];
         assert_eq!(*missing, json!([{"node": "n2", "reason": "unsupported"}]));
     }
 }
@@ -322,8 +322,8 @@ fn other_nodes_filter_their_parts_and_older_nodes_contribute_nothing() {
 fn credential_is_not_an_operator_on_an_admin_port_without_authentication() {
     let token = credential(&mut node(), "acme", "connect");
     for tokens in [vec![], vec![Port::Upstream]] {
-        let rig = &mut Rig::with(1, Settings { tokens, ..settings(0) }).with_details();
-        assert_eq!(cluster_queries::get(rig, "/whoami").1["scope"], "read");
+        let rig = &mut Rig::with(1, |config| config.token_ports = tokens);
+        assert_eq!(admin::get(rig, "/whoami").1["scope"], "read");
         let at = send(rig, Port::Admin, &token, ("GET", "/status/nodes", ""));
         assert_ne!(response(rig, at).0, 200);
     }
@@ -332,7 +332,7 @@ fn credential_is_not_an_operator_on_an_admin_port_without_authentication() {
 #[test]
 fn admin_port_without_authentication_ignores_an_invite() {
     for tokens in [vec![], vec![Port::Upstream]] {
-        let rig = &mut Rig::with(1, Settings { tokens, ..settings(0) }).with_details();
+        let rig = &mut Rig::with(1, |config| config.token_ports = tokens);
         let at = send(rig, Port::Admin, "pico1aeaaaaaa", ("GET", "/whoami", ""));
         assert_eq!(response(rig, at).1["scope"], "read");
     }

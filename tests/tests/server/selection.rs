@@ -11,20 +11,21 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
 use pico_core::head::RequestHead;
 use pico_core::host::Port;
 use pico_core::http2::client as http2;
+use pico_core::node::NodeConfig;
 use pico_core::routing::{Hosts, PublicUrl};
-use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 type Headers = &'static [(&'static str, &'static str)];
 
-fn public() -> Settings {
+fn public(config: &mut NodeConfig) {
     let mut hosts = Hosts::default();
     hosts.add("www.example.com", &"site".parse().unwrap()).unwrap();
     let endpoints = Arc::new(EndpointRules::new(Vec::new(), hosts));
     let public_url = PublicUrl::parse("https://*.Example.com:8443");
-    Settings { public_url, endpoints, ..Settings::default() }
+    config.public_url = public_url;
+    config.rules = endpoints.rules();
 }
 
 /// Sends a request head without its final line break, and returns the response.
@@ -76,7 +77,7 @@ fn whole_subdomain_of_the_public_domain_selects_the_endpoint() {
             format!("GET / HTTP/1.1\r\nHost: {host}"),
             format!("GET http://{host}/ HTTP/1.1\r\nHost: site.x"),
         ] {
-            assert_eq!(reached(Rig::with(1, public()), &head), endpoint, "{head}");
+            assert_eq!(reached(Rig::with(1, public), &head), endpoint, "{head}");
         }
     }
     assert_eq!(reached(Rig::new(1), "GET / HTTP/1.1\r\nHost: web.shop-a.example.com"), "web");
@@ -112,12 +113,12 @@ fn vary_lists_the_header_that_selected_the_endpoint() {
 
 #[test]
 fn error_responses_list_the_endpoint_header_in_vary() {
-    let guarded = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
-    for (settings, endpoint, status) in
-        [(Settings::default(), "b", 502), (Settings::default(), "/", 400), (guarded, "b", 401)]
+    let guarded = Rig::with(1, |config| config.token_ports = vec![Port::Proxy]);
+    for (mut rig, endpoint, status) in
+        [(Rig::new(1), "b", 502), (Rig::new(1), "/", 400), (guarded, "b", 401)]
     {
         let head = format!("GET / HTTP/1.1\r\nHost: a.x\r\nX-Pico-Endpoint: {endpoint}");
-        let response = ask(&mut Rig::with(1, settings), &head);
+        let response = ask(&mut rig, &head);
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
         assert_eq!(vary(&response), ["x-pico-endpoint"]);
     }
@@ -125,7 +126,7 @@ fn error_responses_list_the_endpoint_header_in_vary() {
 
 #[test]
 fn http2_requests_get_the_same_routing_and_vary_header() {
-    let mut rig = Rig::with(1, public());
+    let mut rig = Rig::with(1, public);
     let mut agent = Agent::online(&mut rig, 0, "web.shop-a");
     let client = rig.accept(0, Port::Proxy);
     let mut http = http2::Machine::new(rig.now, Arc::new(Limits::default()));
@@ -152,7 +153,9 @@ fn http2_requests_get_the_same_routing_and_vary_header() {
 #[test]
 fn a_disabled_endpoint_header_has_no_effect() {
     let rig = || {
-        Rig::with(1, Settings { agents_at_proxy: true, ..public() }).reconfigured(|config| {
+        Rig::with(1, |config| {
+            public(config);
+            config.agents_on_proxy_port = true;
             config.ignore_endpoint_header = true;
         })
     };
@@ -179,7 +182,10 @@ fn the_node_answers_trace_and_options_only_if_the_request_is_allowed() {
     ];
     let endpoints = Arc::new(EndpointRules::new(rules, Hosts::default()));
     let tokens = vec![Port::Proxy];
-    let mut rig = Rig::with(1, Settings { endpoints, tokens, ..Settings::default() });
+    let mut rig = Rig::with(1, |config| {
+        config.rules = endpoints.rules();
+        config.token_ports = tokens;
+    });
     let endpoints = vec![EndpointPattern::parse("a").unwrap()];
     rig.grant = Some(Grant { endpoints, lasts: Duration::from_mins(1), ..Grant::default() });
     for method in ["TRACE", "OPTIONS"] {

@@ -48,7 +48,7 @@ fn shed_agent_receives_calls_until_it_drains() {
 
 #[test]
 fn shedding_during_a_drain_does_not_notify_an_agent_twice() {
-    let mut rig = Rig::new(1);
+    let mut rig = Rig::member(1);
     let mut agents = vec![Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     assert_eq!(shed(&mut rig, &mut agents, 1), 1);
     rig.drain();

@@ -10,10 +10,9 @@ use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToControlPlane, ToWorker};
-use pico_core::node::Message;
+use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
-use pico_core::server::Settings;
 use pico_core::server::status::ShortcutKind;
 use pico_core::{Limits, Reason, rpc};
 use pico_sim::table;
@@ -22,22 +21,29 @@ use std::time::Duration;
 const DIRECT: &str = "0000000000000001 0000000000000002";
 const SPLICE: &str = "0000000000000001 0000000000000002 splice";
 
-fn settings() -> Settings {
-    Settings { shortcut_requests: 3, agents_at_proxy: true, ..Settings::default() }
+fn offer_early(config: &mut NodeConfig) {
+    config.shortcut_requests = 3;
+    config.agents_on_proxy_port = true;
 }
 
 /// Creates three nodes, with an agent connected to node 1. Returns the cluster and the agent's
 /// index.
 fn cluster() -> (Cluster, usize) {
-    let mut c = Cluster::with(&[2, 2, 1], &settings());
+    let mut c = Cluster::with(&[2, 2, 1], offer_early);
     let tunnel = c.agent(1, 1, "a");
     (c, tunnel)
 }
 
-/// Like `cluster`, but `node` uses the settings `other`.
-fn cluster_with(node: usize, other: &Settings) -> (Cluster, usize) {
-    let of = |at| if at == node { other.clone() } else { settings() };
-    let rig = |at| Rig::with(2, Settings { boot: instance_id(at), ..of(at) });
+/// Like `cluster`, but `change` modifies the configuration of `node`.
+fn cluster_with(node: usize, change: impl Fn(&mut NodeConfig)) -> (Cluster, usize) {
+    let rig = |at| {
+        Rig::numbered(at, 2, |config| {
+            offer_early(config);
+            if at == node {
+                change(config);
+            }
+        })
+    };
     let mut c = Cluster::of((0..3).map(rig).collect());
     let tunnel = c.agent(1, 1, "a");
     (c, tunnel)
@@ -140,13 +146,13 @@ fn shortcut_is_offered_once_per_period_above_the_request_threshold() {
 
 #[test]
 fn node_with_shortcuts_disabled_or_tunnel_quotas_neither_offers_nor_accepts_shortcuts() {
-    let bounded =
-        |quota| Settings { quotas: Quotas { most: [(quota, 9)].into(), workers: 2 }, ..settings() };
     let quotas = [Quota::EndpointTunnels, Quota::TokenTunnels, Quota::AgentConnections];
-    let off = Settings { shortcut_requests: 0, ..settings() };
-    for other in quotas.map(bounded).iter().chain([&off]) {
+    for quota in quotas.map(Some).into_iter().chain([None]) {
         for node in [0, 1] {
-            let (mut c, tunnel) = cluster_with(node, other);
+            let (mut c, tunnel) = cluster_with(node, |config| match quota {
+                Some(quota) => config.quotas = Quotas { most: [(quota, 9)].into(), workers: 2 },
+                None => config.shortcut_requests = 0,
+            });
             (0..9).for_each(|_| serves(&mut c, tunnel));
             assert_eq!(c.agents[tunnel].1.offers, []);
             let at = handshake(&mut c, node, Port::Upstream, SPLICE, "");
@@ -267,6 +273,8 @@ fn possibly_dead_shortcut_gets_no_calls_until_it_answers_a_ping() {
 #[test]
 fn calls_fall_back_to_the_link_while_a_shortcut_is_unresponsive() {
     let (mut c, tunnel) = cluster();
+    // Late gossip about the tunnel would make the entry node doubt the shortcut at once.
+    c.await_routes();
     let shortcut = shortcut(&mut c, 1);
     c.blocked.insert(0);
     for millis in [0, 499] {
@@ -365,6 +373,7 @@ fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_no
         assert!(c.idle(tunnel), "{weight}, {beside_a_suspect}");
         // If another upstream exists, the control plane holds a call only if it is marked as stale.
         assert_eq!(end_waits(&mut c) == [Failure::Stale], beside_a_suspect);
+        c.await_routes();
         answers(&mut c, tunnel, client);
     }
 }
@@ -380,6 +389,7 @@ fn calls_fail_over_to_a_leaving_node_when_the_splicing_node_dies() {
     c.kill(1);
     c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = PeerHealth::Suspect);
     end_waits(&mut c);
+    c.await_routes();
     assert_eq!(c.agents[other].1.called.len(), 20);
 }
 
@@ -394,6 +404,7 @@ fn request_that_an_agent_refuses_on_a_shortcut_keeps_its_retries() {
         let ((agent, stream), reason) = (called(&mut c, agents), Reason::Paused);
         c.say(agent, stream, rpc::StreamEvent::Reset(rpc::Reset { reason, started: false }));
     }
+    c.await_routes();
     let (agent, stream) = called(&mut c, tunnels);
     c.respond(agent, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
@@ -407,6 +418,7 @@ fn service_failure_on_a_shortcut_is_not_retried_over_the_link() {
         let client = c.ask(0, 0, GET);
         let (stream, _) = c.called(shortcut);
         c.say(shortcut, stream, rpc::StreamEvent::Reset(rpc::Reset { reason, started }));
+        c.await_routes();
         assert!(c.idle(tunnel), "{reason:?}");
         assert_eq!(status(&mut c, client), 502);
     }
@@ -457,7 +469,7 @@ fn splice_forwards_no_agent_bytes_until_the_entry_node_accepts() {
 
 #[test]
 fn entry_node_requires_a_token_for_a_spliced_shortcut() {
-    let (mut c, tunnel) = cluster_with(0, &Settings { tokens: vec![Port::Upstream], ..settings() });
+    let (mut c, tunnel) = cluster_with(0, |config| config.token_ports = vec![Port::Upstream]);
     let shortcut = shortcut(&mut c, 1);
     assert!(c.agents[shortcut].1.closed.is_some());
     serves(&mut c, tunnel);
@@ -465,7 +477,7 @@ fn entry_node_requires_a_token_for_a_spliced_shortcut() {
 
 #[test]
 fn splice_is_refused_for_an_unknown_endpoint_and_on_the_gossip_port() {
-    let mut c = Cluster::with(&[1, 1], &settings());
+    let mut c = Cluster::with(&[1, 1], offer_early);
     let at = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
     assert!(c.nodes[1].closed.contains(&at));
     c.agent(1, 0, "a");
@@ -507,6 +519,7 @@ fn draining_node_waits_for_its_spliced_shortcuts() {
     c.nodes[1].drain();
     c.pass(Duration::from_secs(25));
     let late = c.ask(2, 0, POST);
+    c.await_reconnect();
     assert_eq!(status(&mut c, late), 503, "the draining node accepts no new links");
     answers(&mut c, shortcut, client);
     c.nodes[1].lose(c.agents[shortcut].1.at);

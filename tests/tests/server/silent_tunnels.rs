@@ -5,7 +5,6 @@ use crate::server::kit::stream_events::{POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::host::{Host as _, Port};
 use pico_core::id::InstanceId;
-use pico_core::server::Settings;
 use pico_core::{Machine as _, tunnel};
 use std::time::Duration;
 
@@ -65,7 +64,7 @@ fn unresponsive_tunnel_is_used_if_no_other_upstream_is_reachable() {
 
 #[test]
 fn min_rtt_is_reported_for_tunnels_and_links_but_not_clients() {
-    let mut rig = Rig::with(1, Settings { boot: InstanceId(1), ..Settings::default() });
+    let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "web");
     let (link, client) = (Agent::link(&mut rig, 0, InstanceId(7)), rig.accept(0, Port::Proxy));
     // The agent answers the next ping after one second, which must not raise the minimum RTT.

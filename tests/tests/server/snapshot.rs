@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::Rig;
-use crate::server::revocations::{response, send, settings};
+use crate::server::revocations::{response, send};
 use pico_core::endpoints::{Rule, Rules};
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, ChallengeType, Input, Manager};
@@ -189,8 +189,10 @@ fn flush_reports_the_result_of_the_write_to_disk() {
 
 #[test]
 fn renewal_is_accepted_only_for_automatic_certificates_and_appears_in_the_status() {
-    let mut site =
-        Site::on(Rig::with(1, settings(&[Port::Admin])), &["*.example.com", "example.com"]);
+    let mut site = Site::on(
+        Rig::with(1, |config| config.token_ports = vec![Port::Admin]),
+        &["*.example.com", "example.com"],
+    );
     site.settle();
     let mut call = |request: &str| {
         let operator = send(&mut site.rig, request);

@@ -34,6 +34,7 @@ fn call_does_not_bounce_between_stale_routes() {
     c.route(0, "a", 4);
     for _ in 0..40 {
         let client = c.ask(0, 0, POST);
+        c.await_routes();
         let (stream, _) = c.called(agent);
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200);

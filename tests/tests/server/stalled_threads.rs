@@ -9,7 +9,6 @@ use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, ConnectionInfo, Port};
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::server::Settings;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +27,12 @@ fn node(quotas: &[(Quota, u32)], tokens: &[Port]) -> Rig {
     let limits =
         Arc::new(Limits { response_timeout: Duration::from_hours(99), ..Limits::default() });
     let tokens = tokens.to_vec();
-    Rig::with(2, Settings { quotas, limits, tokens, agents_at_proxy: true, ..Settings::default() })
+    Rig::with(2, |config| {
+        config.quotas = quotas;
+        config.limits = limits;
+        config.token_ports = tokens;
+        config.agents_on_proxy_port = true;
+    })
 }
 
 fn send(rig: &mut Rig, port: Port, request: &str) -> At {
@@ -126,9 +130,13 @@ fn wait_for_a_token_times_out_on_every_port() {
         (Port::Proxy, GET, "502"),
         (Port::Proxy, REGISTER, "101"),
         (Port::Upstream, REGISTER, "101"),
-        (Port::Admin, "GET /whoami HTTP/1.1\r\nhost: n\r\nauthorization: Bearer t\r\n\r\n", "200"),
+        (
+            Port::Admin,
+            "GET /whoami HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer t\r\n\r\n",
+            "200",
+        ),
     ] {
-        let mut rig = node(&[], &[Port::Proxy, Port::Upstream, Port::Admin]).with_details();
+        let mut rig = node(&[], &[Port::Proxy, Port::Upstream, Port::Admin]);
         let endpoints = vec![EndpointPattern::parse("*").unwrap()];
         rig.grant = Some(Grant { endpoints, lasts: Duration::from_hours(1), ..Grant::default() });
         rig.deaf.insert(VERIFIER);

@@ -4,10 +4,8 @@
 
 use crate::server::kit::{Agent, Rig, data};
 use pico_core::host::Port;
-use pico_core::id::InstanceId;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _, Reason};
 use pico_sim::scrape;
 use serde_json::Value;
@@ -16,17 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 fn rig(workers: u16) -> Rig {
-    let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
-    Rig::with(
-        workers,
-        Settings { write, node_id: "n1".into(), boot: InstanceId(1), ..Settings::default() },
-    )
+    Rig::numbered(1, workers, |_| {})
 }
 
 /// Sends a request to `port` on a worker, and returns the head and the body of the response.
 fn ask_at(rig: &mut Rig, worker: usize, port: Port, request: &str) -> (String, String) {
     let at = rig.accept(worker, port);
-    rig.receive(at, format!("{request}\r\nHost: n\r\n\r\n").as_bytes());
+    rig.receive(at, format!("{request}\r\nHost: localhost\r\n\r\n").as_bytes());
     let text = rig.text(at);
     text.split_once("\r\n\r\n").map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap_or_default()
 }
@@ -111,10 +105,10 @@ fn scrape_times_out_on_an_unresponsive_worker_and_keeps_its_last_counters() {
     rig.deaf.insert(1);
     rig.ask(0, "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: none\r\n\r\n");
     let at = rig.accept(0, Port::Admin);
-    rig.receive(at, b"GET /metrics HTTP/1.1\r\nHost: n\r\n\r\n");
+    rig.receive(at, b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
     assert_eq!(rig.text(at), "");
     let tunnels = rig.accept(0, Port::Admin);
-    rig.receive(tunnels, b"GET /status/tunnels HTTP/1.1\r\nHost: n\r\n\r\n");
+    rig.receive(tunnels, b"GET /status/tunnels HTTP/1.1\r\nHost: localhost\r\n\r\n");
     rig.pass(Limits::default().status_timeout * 2);
     let text = rig.text(at);
     assert!(text.contains("pico_workers_silent 1\n"), "{text}");
@@ -127,7 +121,7 @@ fn status_request_gets_504_when_the_control_plane_is_unresponsive() {
     let mut rig = rig(1);
     rig.deaf.insert(1);
     let at = rig.accept(0, Port::Admin);
-    rig.receive(at, b"GET /status/gossip HTTP/1.1\r\nHost: n\r\n\r\n");
+    rig.receive(at, b"GET /status/gossip HTTP/1.1\r\nHost: localhost\r\n\r\n");
     assert_eq!(rig.text(at), "");
     rig.pass(Limits::default().status_timeout * 2);
     let text = rig.text(at);
@@ -230,7 +224,7 @@ fn pipelined_admin_requests_are_answered_in_order() {
     let at = rig.accept(0, Port::Admin);
     rig.receive(
         at,
-        b"GET /status/gossip HTTP/1.1\r\nHost: n\r\n\r\nGET /health HTTP/1.1\r\nHost: n\r\n\r\n",
+        b"GET /status/gossip HTTP/1.1\r\nHost: localhost\r\n\r\nGET /health HTTP/1.1\r\nHost: localhost\r\n\r\n",
     );
     let text = rig.text(at);
     let (first, second) = (text.find("\"ready\": true"), text.find("ok\n"));
@@ -294,8 +288,7 @@ fn metrics_count_retries_and_flow_control_stalls() {
 #[test]
 fn refusal_logs_are_rate_limited_per_port_and_reason_with_a_suppressed_count() {
     let limits = Limits { connections: 100, ..Limits::default() };
-    let settings = Settings { limits: Arc::new(limits), ..Settings::default() };
-    let mut rig = Rig::with(1, settings);
+    let mut rig = Rig::with(1, |config| config.limits = Arc::new(limits));
     let flood = |rig: &mut Rig| {
         for port in [Port::Upstream, Port::Gossip] {
             for _ in 0..20 {

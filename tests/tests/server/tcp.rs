@@ -7,7 +7,9 @@ mod resumption;
 mod udp;
 
 use crate::server::kit::stream_events::{GET, body, credit, fields};
-use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
+use crate::server::kit::{
+    Agent, At, Cluster, Rig, data, default_config, instance_id, join_cluster,
+};
 use http::{Method, StatusCode};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
@@ -17,11 +19,10 @@ use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
-use pico_core::node::Message;
+use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_sim::table;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +45,8 @@ fn switched() -> StreamEvent {
     }
 }
 
-fn online(settings: Settings) -> (Rig, Agent) {
-    let mut rig = Rig::with(1, settings);
+fn online(change: impl FnOnce(&mut NodeConfig)) -> (Rig, Agent) {
+    let mut rig = Rig::with(1, change);
     let agent = Agent::online(&mut rig, 0, "a/tcp");
     (rig, agent)
 }
@@ -82,11 +83,11 @@ fn refusal(rig: &mut Rig, client: At) -> String {
 
 #[test]
 fn early_data_waits_for_the_service_and_half_close_is_forwarded() {
-    let (mut rig, mut agent) = online(Settings { log_requests: true, ..Settings::default() });
+    let (mut rig, mut agent) = online(|_| {});
     let client = rig.ask(0, &(with_header(CONNECT, "X-Pico-Addresses: forged") + "early"));
     let (stream, head) = agent.called(&mut rig);
     assert_eq!((&head.method, head.target()), (&Method::CONNECT, &b"a"[..]));
-    assert!(head.fields.all("x-pico-addresses").eq([b"192.0.2.7:5 0.0.0.0:0"]));
+    assert!(head.fields.all("x-pico-addresses").eq([b"192.0.2.7:5 [::]:8001"]));
     assert!(body(&agent.heard(&mut rig, stream)).is_empty() && rig.text(client).is_empty());
     agent.say(&mut rig, stream, switched());
     assert!(rig.text(client) == ESTABLISHED && rig.workers[0].is_raw(client.1));
@@ -105,7 +106,7 @@ fn early_data_waits_for_the_service_and_half_close_is_forwarded() {
 
 /// Connects a PostgreSQL client, and checks that the service receives only the `SSLRequest`.
 fn negotiating_postgres() -> (Rig, Agent, At, StreamId) {
-    let (mut rig, mut agent) = online(Settings::default());
+    let (mut rig, mut agent) = online(|_| {});
     let mut info = ConnectionInfo::default();
     (info.endpoint, info.is_postgres) = ("a".parse().ok(), true);
     let client = rig.accept_with(0, Port::Proxy, info);
@@ -131,7 +132,7 @@ fn postgres_client_is_reset_unless_the_service_accepts_tls_in_time() {
         let (mut rig, mut agent, client, stream) = negotiating_postgres();
         match answer {
             Some(answer) => agent.say(&mut rig, stream, answer),
-            None => rig.pass(Settings::default().limits.handshake_timeout),
+            None => rig.pass(default_config(0).limits.handshake_timeout),
         }
         assert!(was_reset(&rig, client) && rig.text(client).is_empty());
         assert!(body(&agent.heard(&mut rig, stream)).is_empty());
@@ -151,7 +152,7 @@ fn user(name: &str, issuer: &str, id: &str) -> Grant {
 
 /// Starts a node on which only agents need tokens, and an agent of the user `name`.
 fn online_as(name: &str, path: &str) -> (Rig, Agent) {
-    let mut rig = Rig::with(2, Settings { tokens: vec![Port::Upstream], ..Settings::default() });
+    let mut rig = Rig::with(2, |config| config.token_ports = vec![Port::Upstream]);
     rig.grant = Some(user(name, "i", "agent"));
     let (target, token) = (format!("/pico/v1/listener/{path}"), ("Authorization", "Bearer agent"));
     let agent = Agent::open(&mut rig, 1, Port::Upstream, &target, Some(token));
@@ -199,8 +200,7 @@ fn a_private_endpoint_admits_its_user_until_the_token_is_revoked() {
 
 #[test]
 fn a_client_cannot_name_the_user_of_a_private_endpoint() {
-    let mut cluster =
-        Cluster::with(&[1, 1], &Settings { tokens: vec![Port::Upstream], ..Settings::default() });
+    let mut cluster = Cluster::with(&[1, 1], |config| config.token_ports = vec![Port::Upstream]);
     for rig in &mut cluster.nodes {
         rig.grant = Some(user("ann", "i", "1"));
     }
@@ -245,7 +245,7 @@ fn a_node_without_authentication_refuses_a_private_endpoint() {
 /// `proxy` is the sender of a PROXY protocol header that named this address.
 fn through_layer4_proxy(proxy: Option<&str>) -> (Rig, Agent, At) {
     let mut info = ConnectionInfo::default();
-    let mut rig = Rig::new(1).reconfigured(|config| {
+    let mut rig = Rig::with(1, |config| {
         config.layer4_proxies.push("192.0.2.0/24".parse().unwrap());
     });
     let agent = Agent::online(&mut rig, 0, "a/tcp");
@@ -291,7 +291,7 @@ fn client_of_a_layer4_proxy_waits_only_if_it_is_silent_and_unnamed() {
 
 #[test]
 fn a_websocket_is_accepted_only_once_the_service_is_connected() {
-    let (mut rig, mut agent) = online(Settings::default());
+    let (mut rig, mut agent) = online(|_| {});
     let client = rig.ask(0, WEBSOCKET);
     let (stream, _) = agent.called(&mut rig);
     let reset = Reset { reason: Reason::ServiceUnreachable, started: false };
@@ -313,7 +313,7 @@ fn a_websocket_is_accepted_only_once_the_service_is_connected() {
 
 #[test]
 fn tcp_reset_is_propagated_in_both_directions() {
-    let (mut rig, mut agent) = online(Settings::default());
+    let (mut rig, mut agent) = online(|_| {});
     let clients = [(); 3].map(|()| direct(&mut rig));
     let streams = clients.map(|_| accept(&mut rig, &mut agent));
     rig.lose(clients[0]);
@@ -330,7 +330,7 @@ fn tcp_reset_is_propagated_in_both_directions() {
 #[test]
 fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connection() {
     for timeout in [None, Some(Duration::from_mins(30))] {
-        let mut rig = Rig::new(1).reconfigured(|config| {
+        let mut rig = Rig::with(1, |config| {
             config.tcp_idle_timeout = timeout;
         });
         let mut agent = Agent::online(&mut rig, 0, "a/tcp");
@@ -378,7 +378,7 @@ fn a_connection_fails_over_to_another_node_until_it_is_established() {
 
 #[test]
 fn http_and_tcp_requests_reach_only_agents_of_their_protocol() {
-    let (mut rig, mut tcp) = online(Settings { boot: instance_id(0), ..Settings::default() });
+    let (mut rig, mut tcp) = online(|_| {});
     let client = rig.ask(0, GET);
     let text = rig.text(client);
     assert!(text.starts_with("HTTP/1.1 501") && text.contains("serves TCP"), "{text}");
@@ -414,7 +414,7 @@ fn connect_targets_select_endpoints_as_specified() {
     for row in rows {
         let [target, expected] = [0, 1].map(|at| row[at].trim_matches('`'));
         let public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
-        let mut rig = Rig::with(1, Settings { public_url, ..Settings::default() });
+        let mut rig = Rig::with(1, |config| config.public_url = public_url);
         let mut agent = Agent::online(&mut rig, 0, &format!("{expected}/tcp"));
         let client = rig.ask(0, &format!("CONNECT {target} HTTP/1.1\r\n\r\n"));
         agent.pump(&mut rig);
@@ -431,8 +431,10 @@ fn connect_targets_select_endpoints_as_specified() {
 
 fn protected(rule: Option<EndpointRule>) -> (Rig, Agent) {
     let endpoints = Arc::new(EndpointRules::new(Vec::from_iter(rule), Hosts::default()));
-    let (mut rig, agent) =
-        online(Settings { tokens: [Port::Proxy].into(), endpoints, ..Settings::default() });
+    let (mut rig, agent) = online(|config| {
+        config.token_ports = [Port::Proxy].into();
+        config.rules = endpoints.rules();
+    });
     let endpoints = vec![EndpointPattern::parse("a").unwrap()];
     rig.grant = Some(Grant { endpoints, lasts: Duration::from_hours(1), ..Grant::default() });
     (rig, agent)
@@ -488,7 +490,7 @@ fn endpoint_rule_controls_access_to_a_fixed_port() {
 fn quotas_apply_before_the_service_is_dialed() {
     for quota in [Quota::ClientConnections, Quota::AddressRequests, Quota::EndpointRequests] {
         let quotas = Quotas { most: [(quota, 1)].into(), workers: 1 };
-        let (mut rig, mut agent) = online(Settings { quotas, ..Settings::default() });
+        let (mut rig, mut agent) = online(|config| config.quotas = quotas);
         let clients = [direct(&mut rig), direct(&mut rig), rig.ask(0, CONNECT)];
         agent.pump(&mut rig);
         assert!(agent.called.len() == 1 && was_reset(&rig, clients[1]), "{quota:?}");
@@ -498,11 +500,11 @@ fn quotas_apply_before_the_service_is_dialed() {
 
 #[test]
 fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
-    let (mut rig, mut agent) = online(Settings::default());
+    let (mut rig, mut agent) = online(join_cluster);
     let client = direct(&mut rig);
     let stream = accept(&mut rig, &mut agent);
     rig.drain();
-    let end = rig.now + Settings::default().grace_period;
+    let end = rig.now + default_config(0).grace_period;
     while !rig.closed.contains(&client) {
         agent.say(&mut rig, stream, data(b"x", false));
         assert_eq!(rig.text(client), "x");
@@ -519,7 +521,7 @@ const BY_SERVICE: StreamEvent =
 
 /// Establishes a connection from a client of the node `entry` to an agent of node 1.
 fn across(entry: usize) -> (Cluster, At, StreamId) {
-    let mut c = Cluster::with(&[1, 1], &Settings { log_requests: true, ..Settings::default() });
+    let mut c = Cluster::new(&[1, 1]);
     c.route(0, "~tcp~a", 1);
     c.online(1, 0, "a/tcp");
     let client = c.ask(entry, 0, CONNECT);

@@ -8,7 +8,6 @@ use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::routing::PublicUrl;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Settings;
 use std::time::Duration;
 
 fn grant(pattern: &str, lasts: u64) -> Grant {
@@ -26,8 +25,7 @@ const REQUEST: &str =
 
 /// Starts a call that outlasts its token, and returns whether `change` aborts the call.
 fn aborts(change: impl FnOnce(&mut Rig)) -> bool {
-    let settings = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
-    let mut rig = Rig::with(1, settings);
+    let mut rig = Rig::with(1, |config| config.token_ports = vec![Port::Proxy]);
     rig.grant = Some(grant("*", 5));
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, REQUEST);
@@ -88,9 +86,10 @@ fn a_wildcard_does_not_cover_subdomains_of_other_endpoints() {
     ] {
         for public_url in [PublicUrl::parse("https://*.example.com"), None] {
             let is_allowed = is_own || public_url.is_none();
-            let settings =
-                Settings { tokens: vec![Port::Proxy], public_url, ..Settings::default() };
-            let mut rig = Rig::with(1, settings);
+            let mut rig = Rig::with(1, |config| {
+                config.token_ports = vec![Port::Proxy];
+                config.public_url = public_url;
+            });
             rig.grant = Some(grant(pattern, 5));
             let client = rig.ask(0, &REQUEST.replace(": a\r", &format!(": {endpoint}\r")));
             let status = if is_allowed { "HTTP/1.1 502" } else { "HTTP/1.1 403" };

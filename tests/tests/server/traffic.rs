@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::{Net, get, response, send, settings};
+use crate::server::kit::admin::{get, response, send};
 use crate::server::kit::stream_events::fields;
-use crate::server::kit::{Agent, At, Cluster, Rig, data};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use http::StatusCode;
 use pico_core::event::AgentState;
 use pico_core::head::ResponseHead;
@@ -15,7 +15,6 @@ use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Target, Upstream};
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_core::{Machine as _, Reason};
 use pico_shell::clock::Clock;
 use pico_sim::scrape;
@@ -33,7 +32,7 @@ struct Site {
 
 impl Site {
     fn new(endpoints: &[&str]) -> Self {
-        Self::on(Rig::with(2, settings(0)).with_details(), endpoints)
+        Self::on(Rig::new(2), endpoints)
     }
 
     fn on(mut rig: Rig, endpoints: &[&str]) -> Self {
@@ -286,8 +285,7 @@ fn successes_between_intermittent_errors_are_not_a_recovery() {
 #[test]
 fn rate_limited_requests_do_not_mark_an_endpoint_as_failing() {
     let quotas = Quotas { most: [(Quota::EndpointRequests, 1)].into(), workers: 1 };
-    let mut site =
-        Site::on(Rig::with(1, Settings { quotas, ..settings(0) }).with_details(), &["a"]);
+    let mut site = Site::on(Rig::with(1, |config| config.quotas = quotas), &["a"]);
     for _ in 0..30 {
         site.send("a", "limited");
         site.agent.pump(&mut site.rig);
@@ -364,8 +362,10 @@ fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
 #[test]
 fn only_the_entry_node_counts_a_request_whatever_its_route() {
     let rig = |at| {
-        let settings = Settings { shortcut_requests: 3, agents_at_proxy: true, ..settings(at) };
-        Rig::with(2, settings).with_details()
+        Rig::numbered(at, 2, |config| {
+            config.shortcut_requests = 3;
+            config.agents_on_proxy_port = true;
+        })
     };
     let mut c = Cluster::of(vec![rig(0), rig(1)]);
     let tunnel = c.agent(1, 1, "a");
@@ -381,9 +381,10 @@ fn only_the_entry_node_counts_a_request_whatever_its_route() {
     let (stream, _) = c.called(tunnel);
     c.say(tunnel, stream, head(500, true));
 
-    let counted = [0, 1].map(|at| json(&mut c.nodes[at], "/status/traffic")["traffic"].take());
+    let counted = [0, 1]
+        .map(|at| c.request(at, &format!("GET /status/traffic?node=n{at}")).1["traffic"].take());
     assert_eq!(column(&counted.into(), "requests"), json!([2, 0]));
-    let attempts = json(&mut c.nodes[0], "/status/requests/both")["requests"][0]["attempts"].take();
+    let attempts = c.request(0, "GET /status/requests/both").1["requests"][0]["attempts"].take();
     assert_eq!(column(&attempts, "via"), json!(["shortcut", "link"]));
     assert_eq!(column(&attempts, "node"), json!(["n1", "n1"]));
     assert_eq!(column(&attempts, "error"), json!(["draining", null]));
@@ -391,7 +392,12 @@ fn only_the_entry_node_counts_a_request_whatever_its_route() {
 
 #[test]
 fn old_traffic_statistics_leave_the_query_window_and_then_expire() {
-    let mut site = Site::new(&["a"]);
+    // Gossip and the history always have a timer, which would hide that of the statistics.
+    let rig = Rig::with(2, |config| {
+        config.gossip = None;
+        config.history = None;
+    });
+    let mut site = Site::on(rig, &["a"]);
     site.serve("a", 200, 2);
     site.pass(25 * SECOND);
     let requests = |site: &mut Site, window| {
@@ -515,8 +521,7 @@ fn endpoints_are_searched_sorted_and_paged() {
 #[test]
 fn metrics_by_endpoint_are_optional_and_limited() {
     let scrape = |limit| {
-        let rig = Rig::with(1, settings(0)).with_details();
-        let rig = rig.reconfigured(|node| node.endpoint_metrics = limit);
+        let rig = Rig::with(1, |config| config.endpoint_metrics = limit);
         let mut site = Site::on(rig, &["a", "b", "c"]);
         site.send("invented", "any");
         site.pass(SECOND);
@@ -543,23 +548,23 @@ fn metrics_by_endpoint_are_optional_and_limited() {
 
 /// Sends a query to the node of `net`, and lets `other` answer for each of its peers. Returns the
 /// response, and the longest time for which either node was busy at once.
-fn ask_cluster(net: &mut Net, other: &mut Rig, path: &str) -> (Value, Duration) {
+fn ask_cluster(rig: &mut Rig, other: &mut Rig, path: &str) -> (Value, Duration) {
     let (clock, mut longest) = (Clock::start(), Duration::ZERO);
-    let operator = send(&mut net.rig, path);
+    let operator = send(rig, path);
     longest = longest.max(clock.now() - pico_core::Instant::ZERO);
-    for (peer, conn) in net.dials() {
+    for (peer, conn) in rig.take_dials() {
         let mut since = clock.now();
-        net.serve(conn, |request| {
+        rig.serve(conn, |request| {
             let at = other.accept(0, Port::Gossip);
             other.receive(at, request);
             longest = longest.max(clock.now() - std::mem::replace(&mut since, clock.now()));
             // The node ignores a part with another instance ID than the peer's.
-            let instance = |node| format!(r#"{{"boot":{},"#, settings(node).boot.0);
+            let instance = |node| format!(r#"{{"boot":{},"#, instance_id(node).0);
             other.text(at).replacen(&instance(1), &instance(peer), 1).into()
         });
         longest = longest.max(clock.now() - since);
     }
-    let (status, body) = response(&mut net.rig, operator);
+    let (status, body) = response(rig, operator);
     assert_eq!((status, &body["missing"]), (200, &json!([])), "{path}");
     (body, longest)
 }
@@ -580,12 +585,12 @@ fn a_cluster_with_many_active_endpoints_finds_the_failing_one_and_pages_exactly(
         println!("{} bytes per active endpoint", resident_bytes().saturating_sub(before) / count);
         site.rig
     };
-    let mut other = load(Rig::among(1, settings(1)).with_details());
-    let mut net = Net::new(2);
-    net.rig = load(net.rig);
+    let mut nodes = Cluster::new(&[2, 1, 1]).nodes;
+    let mut other = load(nodes.remove(1));
+    let mut rig = load(nodes.remove(0));
     let mut ask = |query: &str| {
         let clock = Clock::start();
-        let (body, longest) = ask_cluster(&mut net, &mut other, &format!("/status/{query}"));
+        let (body, longest) = ask_cluster(&mut rig, &mut other, &format!("/status/{query}"));
         let all = clock.now() - pico_core::Instant::ZERO;
         println!("{query}: {all:?} for all nodes, at most {longest:?} at once");
         body

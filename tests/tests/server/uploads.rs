@@ -6,7 +6,6 @@ use crate::server::kit::{Agent, Cluster, Uploader, data};
 use pico_core::Reason;
 use pico_core::id::StreamId;
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
@@ -27,8 +26,7 @@ struct Upload {
 
 impl Upload {
     fn begin(route: Route, http2: bool, length: usize) -> Self {
-        let settings = Settings { shortcut_requests: 3, ..Settings::default() };
-        let mut c = Cluster::with(&[2, 2, 1], &settings);
+        let mut c = Cluster::with(&[2, 2, 1], |config| config.shortcut_requests = 3);
         let agent = match route {
             Route::SameWorker => c.agent(0, 0, "a"),
             Route::OtherWorker => c.agent(0, 1, "a"),

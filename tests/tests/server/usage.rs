@@ -2,22 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
 use crate::server::kit::stream_events::POST;
-use crate::server::kit::{Agent, Rig, data};
+use crate::server::kit::{Agent, Cluster, Rig, add_cluster_key, data, seed};
 use crate::server::management_kit::{
-    UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,
+    UNIX, backup, call, exchange, managed, node, ok, restore, send,
 };
-use crate::server::mesh::address;
 use crate::server::tcp::{accept, direct};
-use pico_core::Machine as _;
-use pico_core::gossip::{Key, Keyring};
-use pico_core::host::{Address, Host as _, Input, Port};
+use pico_core::host::{Address, Port};
 use pico_core::internal::management::Totals;
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToControlPlane;
-use pico_core::node::Message;
-use pico_core::server::Settings;
+use pico_core::node::{Message, NodeConfig};
 use serde_json::json;
 use std::time::Duration;
 
@@ -43,7 +38,7 @@ fn serve(rig: &mut Rig, endpoint: &str) {
 }
 
 pub(super) fn serve_on(rig: &mut Rig, day: u64, endpoint: &str) {
-    set_clock(rig, UNIX + day * DAY);
+    rig.set_clock(UNIX + day * DAY);
     serve(rig, endpoint);
     rig.pass(DELAY);
 }
@@ -104,7 +99,7 @@ fn usage_is_filtered_grouped_paged_and_retained_for_13_months() {
         assert!(text.ends_with(",bytes_out\r\na,2027-01-15,2,0,4,10\r\n"), "{text}");
     }
     for (day, count) in [(410, 3), (411, 1)] {
-        set_clock(&mut rig, UNIX + day * DAY);
+        rig.set_clock(UNIX + day * DAY);
         assert_eq!(rows(&mut rig, "period=month").len(), count);
     }
 }
@@ -150,13 +145,15 @@ fn deleted_usage_returns_neither_from_a_backup_nor_with_the_name() {
     }
 }
 
-fn stops_at_once(number: u16) -> Settings {
-    Settings { drain_delay: Duration::ZERO, tokens: vec![Port::Admin], ..settings(number) }
+fn stop_at_once(config: &mut NodeConfig) {
+    config.drain_delay = Duration::ZERO;
+    config.is_drain_delay_set = true;
+    config.token_ports = vec![Port::Admin];
 }
 
 #[test]
 fn graceful_stop_stores_the_last_request() {
-    let mut rig = managed(Rig::with(2, stops_at_once(0)).with_storage());
+    let mut rig = managed(Rig::with(2, stop_at_once).with_storage());
     let admin = send(&mut rig, "PUT /tenants/a", "", "");
     rig.lose(admin);
     serve(&mut rig, "a");
@@ -168,51 +165,29 @@ fn graceful_stop_stores_the_last_request() {
     assert_eq!(next.node.usage("a"), served(1));
 }
 
-/// Delivers the datagrams and sync requests of one node to the other, and lets 50 ms pass.
-pub(super) fn deliver(from: &mut Rig, number: u16, to: &mut Rig) {
-    for (_, bytes) in std::mem::take(&mut from.datagrams) {
-        to.datagram(address(number), bytes.into());
-    }
-    while let Some(((_, conn), peer)) = from.dials.pop() {
-        from.node.handle(from.now, Input::Connected { conn, peer });
-        let Some(outbox) = from.node.outbox(conn) else { continue };
-        let request: Vec<u8> = outbox.pieces().flatten().copied().collect();
-        from.node.handle(from.now, Input::Sent { conn, count: request.len() });
-        let at = to.accept(0, Port::Gossip);
-        to.receive(at, &request);
-        from.node.handle(from.now, Input::Received { conn, bytes: to.bytes(at)[..].into() });
-        to.lose(at);
-    }
-    from.tick(from.now + Duration::from_millis(50));
-}
-
-fn member(number: u16) -> Rig {
-    managed(Rig::among(2, stops_at_once(number)).reconfigured(|node| {
-        let gossip = node.gossip.as_mut().unwrap();
-        gossip.addr = address(number);
-        gossip.keys = Keyring::from_iter([Key::new([1; 32])]);
-        node.seeds.extend((number == 1).then(|| ("10.0.0.1".into(), 1)));
+fn member(number: usize) -> Rig {
+    managed(Rig::numbered(number, 2, |config| {
+        stop_at_once(config);
+        add_cluster_key(config);
+        if number == 1 {
+            config.seeds = vec![seed(0)];
+        }
     }))
 }
 
-fn converge(one: &mut Rig, other: &mut Rig) {
-    for _ in 0..60 {
-        deliver(one, 0, other);
-        deliver(other, 1, one);
-    }
+/// Returns two joined nodes that have the tenant `a`.
+pub(super) fn cluster() -> Cluster {
+    let mut cluster = Cluster::default();
+    cluster.nodes = vec![member(0), member(1)];
+    let admin = send(&mut cluster.nodes[0], "PUT /tenants/a", "", "");
+    cluster.nodes[0].lose(admin);
+    cluster.pass(CONVERGENCE);
+    ok(&mut cluster.nodes[1], "GET /tenants/a", "");
+    cluster
 }
 
-/// Returns two joined nodes that have the tenant `a`.
-pub(super) fn cluster() -> (Rig, Rig) {
-    let [mut one, mut other] = [0, 1].map(member);
-    let admin = send(&mut one, "PUT /tenants/a", "", "");
-    one.lose(admin);
-    let ask = other.lookups[0];
-    other.node.handle(other.now, Input::Resolved { ask, result: Ok(vec![address(0)]) });
-    converge(&mut one, &mut other);
-    ok(&mut other, "GET /tenants/a", "");
-    (one, other)
-}
+/// The time in which two nodes exchange their records.
+const CONVERGENCE: Duration = Duration::from_secs(3);
 
 /// Returns whether the usage is complete, and whether that of the first day is final.
 fn coverage(rig: &mut Rig) -> (bool, bool) {
@@ -228,26 +203,27 @@ fn coverage(rig: &mut Rig) -> (bool, bool) {
 
 #[test]
 fn day_is_final_once_it_has_ended_on_every_node() {
-    let (mut one, mut other) = cluster();
-    set_clock(&mut one, UNIX + DAY);
-    converge(&mut one, &mut other);
-    assert_eq!(coverage(&mut one), (true, false));
-    set_clock(&mut other, UNIX + DAY);
-    converge(&mut one, &mut other);
-    assert_eq!(coverage(&mut one), (true, true));
-    one.pass(Duration::from_mins(1));
-    assert_eq!(coverage(&mut one), (false, true));
+    let mut cluster = cluster();
+    for (node, is_final) in [(0, false), (1, true)] {
+        cluster.nodes[node].set_clock(UNIX + DAY);
+        cluster.pass(CONVERGENCE);
+        assert_eq!(coverage(&mut cluster.nodes[0]), (true, is_final));
+    }
+    cluster.kill(1);
+    cluster.pass(Duration::from_mins(1));
+    assert_eq!(coverage(&mut cluster.nodes[0]), (false, true));
 }
 
 #[test]
 fn restarted_node_without_seeds_reports_that_it_lacks_the_usage_of_its_peer() {
-    let ((one, _), mut next) = (cluster(), member(0));
+    let one = cluster().nodes.remove(0);
+    let mut next = member(0);
     let stored = [Kind::TENANT, Kind::USAGE].into_iter().flat_map(|it| one.node.records().iter(it));
     next.write_to(
         Address::Node,
         Message::ControlPlane(ToControlPlane::Restore(stored.cloned().collect())),
     );
-    set_clock(&mut next, UNIX + 2 * DAY);
+    next.set_clock(UNIX + 2 * DAY);
     for (minutes, expected) in [(1, (false, false)), (61, (true, true))] {
         next.pass(Duration::from_mins(minutes));
         assert_eq!(coverage(&mut next), expected);
@@ -256,17 +232,15 @@ fn restarted_node_without_seeds_reports_that_it_lacks_the_usage_of_its_peer() {
 
 #[test]
 fn stopping_node_hands_its_usage_to_a_node_that_does_not_pull() {
-    let (mut one, mut other) = cluster();
-    serve(&mut one, "a");
-    one.drain();
+    let mut cluster = cluster();
+    cluster.blocks_pulls = true;
+    serve(&mut cluster.nodes[0], "a");
+    cluster.nodes[0].drain();
     for _ in 0..1_000 {
-        deliver(&mut one, 0, &mut other);
-        other.dials.clear();
-        deliver(&mut other, 1, &mut one);
-        if one.is_done() {
-            deliver(&mut one, 0, &mut other);
-            assert_eq!(coverage(&mut other), (true, false));
-            return assert_eq!(other.node.usage("a"), served(1));
+        cluster.pass(Duration::from_millis(50));
+        if cluster.nodes[0].is_done() {
+            assert_eq!(coverage(&mut cluster.nodes[1]), (true, false));
+            return assert_eq!(cluster.nodes[1].node.usage("a"), served(1));
         }
     }
     panic!("the node has not stopped");

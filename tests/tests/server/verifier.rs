@@ -1,14 +1,14 @@
 //! The verifier's decisions on the tokens that a driver has checked.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use crate::server::kit::default_config;
 use pico_core::auth::{Revocation, Revoked, Token, TokenName};
 use pico_core::host::{Action, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToVerifier, ToWorker};
 use pico_core::internal::{Role, TokenError};
 use pico_core::node::{
-    ControlPlane, DriverRequest, Message, NodeConfig, StoredState, TokenCheck, TokenClaims,
-    Verifier,
+    ControlPlane, DriverRequest, Message, StoredState, TokenCheck, TokenClaims, Verifier,
 };
 use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const NOW: u64 = 1_800_000_000;
 const REFUSED: Result<Role, Reason> = Err(Reason::Unauthenticated);
 
 fn without_time(stored: Vec<Revocation>) -> Verifier {
-    let mut config = NodeConfig::minimal();
+    let mut config = default_config(0);
     config.token_ports = vec![Port::Admin];
     config.storage = Some(StoredState::new(UnixTime::from_unix(NOW), Vec::new(), stored));
     Verifier::new(

@@ -3,16 +3,14 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::http2::{frame, request};
-use crate::server::kit::Rig;
+use crate::server::kit::{Rig, default_config};
 use http::Method;
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
-use pico_core::id::InstanceId;
 use pico_core::internal::rules::NetworkSet;
-use pico_core::node::NodeConfig;
 use pico_core::quotas::Quota;
 use pico_core::routing::Hosts;
 use pico_sim::case::{QUOTAS, TcpWay};
@@ -80,8 +78,9 @@ struct Guarded {
 impl Guarded {
     fn new(guard: &str, way: &str) -> Self {
         let mut grant = None;
-        let mut config = NodeConfig::minimal();
-        config.instance_id = InstanceId(1);
+        let mut config = default_config(0);
+        // Each test enables a single guard.
+        config.admin_hosts = None;
         config.agents_on_proxy_port = true;
         config.tenant_api = true;
         let all = EndpointPattern::parse("*").unwrap();
@@ -119,7 +118,7 @@ impl Guarded {
         }
         rule.passthrough = guard == "passthrough" || way == "passthrough";
         config.rules = Arc::new(Rules::new(vec![rule], Hosts::default()));
-        let mut rig = Rig::of(config).with_details();
+        let mut rig = Rig::of(config);
         rig.grant = grant;
         Self { rig, varies_endpoint: guard == Quota::TokenEndpoints.key(), attempts: 0 }
     }

@@ -1,7 +1,6 @@
 //! Managed wildcard domains (`spec/domains.md`). The tests play DNS.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::cluster_queries::settings;
 use crate::server::domains::{alias, call_as, failed_lookup, lookups, resolve, to};
 use crate::server::kit::{Agent, Rig};
 use crate::server::management_kit::{call, managed, ok};
@@ -11,7 +10,6 @@ use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DomainRecords, Message};
 use pico_core::routing::{Hosts, PublicUrl};
-use pico_core::server::Settings;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -21,8 +19,9 @@ const TARGET: &str = "home.example.org._acme-challenge.pico.example.org";
 /// Returns a node for `*.pico.example.org` with the tenants `acme` and `bob`.
 fn node(has_responder: bool) -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.example.org");
-    let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(0) };
-    let mut rig = managed(Rig::with(1, settings).reconfigured(|config| {
+    let mut rig = managed(Rig::with(1, |config| {
+        config.token_ports = vec![Port::Admin];
+        config.public_url = public_url;
         config.acme_domains = vec!["login.example.org".into(), "*.alt.example.org".into()];
         config.challenge_zone = has_responder.then(|| "_acme-challenge.pico.example.org".into());
     }));
@@ -144,7 +143,10 @@ fn endpoint_with_a_wildcard_in_the_file_receives_only_its_own_hosts() {
         hosts.add("*.admin.home.test", &"admin".parse().unwrap()).unwrap();
         let endpoints = Arc::new(EndpointRules::new(Vec::new(), hosts));
         let public_url = public_url.and_then(PublicUrl::parse);
-        let rig = &mut Rig::with(1, Settings { public_url, endpoints, ..Settings::default() });
+        let rig = &mut Rig::with(1, |config| {
+            config.public_url = public_url;
+            config.rules = endpoints.rules();
+        });
         let mut agent = Agent::online(rig, 0, "web");
         rig.ask(0, &format!("GET / HTTP/1.1\r\nhost: {host}\r\nx-pico-endpoint: web\r\n\r\n"));
         let (_, head) = agent.called(rig);

@@ -2,14 +2,13 @@
 
 use super::way::{Way, request};
 use pico_core::Limits;
-use pico_core::server::Settings;
 
 #[test]
 fn complete_upload_reaches_a_slow_service_after_the_client_disconnects() {
     let Limits { window_bytes, half_close_timeout, .. } = Limits::default();
     for (linked, length) in [(false, 1), (false, window_bytes), (true, 1), (true, window_bytes)] {
         for resets in [false, true] {
-            let mut way = if linked { Way::over_a_link(&Settings::default()) } else { Way::new() };
+            let mut way = if linked { Way::over_a_link(|_| {}) } else { Way::new() };
             let client = way.client();
             let head = request("PUT / HTTP/1.1", &format!("Content-Length: {length}\r\n"));
             way.say(client, head.as_bytes());

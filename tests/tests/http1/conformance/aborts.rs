@@ -4,7 +4,7 @@
 use super::server::At;
 use super::way::{Way, code, request, status};
 use pico_core::id::ConnId;
-use pico_core::server::Settings;
+use pico_core::node::NodeConfig;
 use pico_sim::table;
 use std::time::Duration;
 
@@ -180,8 +180,9 @@ impl Scene {
         if event.is_meant() {
             self.go_on();
         }
-        // Wait for the half-close timeout, after which a client that sent a FIN counts as gone.
-        self.way.pass(Duration::from_millis(1_500));
+        // Wait for the half-close timeout, after which a client that sent a FIN counts as gone,
+        // and for the 2 s in which a cluster holds a call for an agent that may reconnect.
+        self.way.pass(Duration::from_millis(2_500));
         self.listen();
     }
 
@@ -245,7 +246,7 @@ impl Scene {
 }
 
 /// Checks the table whose first column is `heading` against the topology that `way` builds.
-fn hold(heading: &str, events: &[(&str, Event)], way: impl Fn(&Settings) -> Way) {
+fn hold(heading: &str, events: &[(&str, Event)], way: fn(fn(&mut NodeConfig)) -> Way) {
     let page = table::page("http.md");
     let start = format!("| {heading} |");
     let columns = page.lines().find(|line| line.starts_with(&start)).expect("the table");
@@ -254,12 +255,15 @@ fn hold(heading: &str, events: &[(&str, Event)], way: impl Fn(&Settings) -> Way)
     let rows = table::rows(&page, heading);
     let names: Vec<_> = rows.iter().map(|row| row[0].as_str()).collect();
     assert_eq!(names, POINTS.map(|(name, ..)| name));
-    let settings = Settings { drain_delay: Duration::ZERO, ..Settings::default() };
+    let no_drain_delay = |config: &mut NodeConfig| {
+        config.drain_delay = Duration::ZERO;
+        config.is_drain_delay_set = true;
+    };
     let mut wrong = Vec::new();
     for (row, (point, said, answered)) in rows.iter().zip(POINTS) {
         let mut seen = vec![point.to_owned()];
         for (name, event) in events {
-            let mut scene = Scene::at(way(&settings), point, said, answered);
+            let mut scene = Scene::at(way(no_drain_delay), point, said, answered);
             scene.happens(*event);
             let sees = [scene.client_sees(*event), scene.service_sees(*event)];
             seen.push(sees.join("; "));
@@ -276,7 +280,7 @@ fn hold(heading: &str, events: &[(&str, Event)], way: impl Fn(&Settings) -> Way)
 
 #[test]
 fn aborts_at_every_phase_match_the_spec_table_on_one_node() {
-    hold("point", &AT_ONE, |settings| Way::with(settings.clone()));
+    hold("point", &AT_ONE, Way::with);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use super::server::At;
 use super::way::{OK, TOLD, Way, code, is_whole, lawful, request, status, tell};
 use pico_core::Limits;
 use pico_core::id::ConnId;
-use pico_core::server::Settings;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +93,7 @@ fn wait_for_100_continue_is_bounded_without_a_response_timeout() {
     let ages = Duration::from_hours(24 * 365 * 100);
     let limits = Limits { response_timeout: ages, ..Limits::default() };
     let patience = limits.idle_timeout + limits.body_timeout;
-    let mut way = Way::with(Settings { limits: Arc::new(limits), ..Settings::default() });
+    let mut way = Way::with(|config| config.limits = Arc::new(limits));
     let client = way.client();
     way.say(client, request("POST / HTTP/1.1", EXPECT).as_bytes());
     let service = way.service();
@@ -113,9 +112,8 @@ fn client_may_send_the_body_together_with_the_expect_header() {
         String::from_utf8(OK.into()).unwrap(),
         format!("HTTP/1.1 100 Continue\r\n\r\n{}", std::str::from_utf8(OK).unwrap()),
     ] {
-        let told = lawful(text.as_bytes(), |pieces| {
-            tell(pieces, answer.as_bytes(), is_whole, &Settings::default())
-        });
+        let told =
+            lawful(text.as_bytes(), |pieces| tell(pieces, answer.as_bytes(), is_whole, |_| {}));
         assert!(told.service.ends_with("\r\n\r\nhello"), "{}", told.service);
         assert_eq!(told.client, answer.replace(std::str::from_utf8(OK).unwrap(), TOLD));
     }
@@ -126,7 +124,7 @@ fn expect_header_from_an_http_1_0_client_is_dropped() {
     let text = request("POST / HTTP/1.0", EXPECT) + "hello";
     let told = lawful(text.as_bytes(), |pieces| {
         let answer = format!("HTTP/1.1 100 Continue\r\n\r\n{}", std::str::from_utf8(OK).unwrap());
-        tell(pieces, answer.as_bytes(), is_whole, &Settings::default())
+        tell(pieces, answer.as_bytes(), is_whole, |_| {})
     });
     assert!(!told.service.contains("Expect"), "{}", told.service);
     assert!(told.client.starts_with("HTTP/1.1 200 OK\r\n"), "no 100: {}", told.client);
@@ -135,7 +133,7 @@ fn expect_header_from_an_http_1_0_client_is_dropped() {
 #[test]
 fn expect_request_without_an_upstream_gets_502_immediately() {
     let text = request("POST / HTTP/1.1", EXPECT).replace("a.x", "nobody.x");
-    let told = lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, &Settings::default()));
+    let told = lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, |_| {}));
     assert_eq!((status(&told.client), told.over), (502, true));
 }
 
@@ -144,7 +142,7 @@ fn unknown_expectations_are_forwarded_to_the_service() {
     let text = request("POST / HTTP/1.1", "Content-Length: 5\r\nExpect: 200-ok, x=y\r\n") + "hello";
     let told = lawful(text.as_bytes(), |pieces| {
         let no = b"HTTP/1.1 417 Expectation Failed\r\nContent-Length: 0\r\n\r\n";
-        tell(pieces, no, is_whole, &Settings::default())
+        tell(pieces, no, is_whole, |_| {})
     });
     assert!(told.service.contains("\r\nExpect: 200-ok, x=y\r\n"), "{}", told.service);
     assert_eq!(status(&told.client), 417);

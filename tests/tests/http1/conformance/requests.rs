@@ -2,7 +2,6 @@
 
 use super::way::{OK, TOLD, Told, Way, code, is_whole, lawful, request, status, tell};
 use pico_core::log_event::LogEvent;
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +10,12 @@ use std::time::Duration;
 /// Sends `text` from a client and returns the outcome, which must be the same for every split of
 /// the input.
 fn told(text: &str) -> Told {
-    let settings = Settings { http2: false, ..Settings::default() };
-    lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, &settings))
+    lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, |config| config.http2 = false))
 }
 
 /// Removes the headers that the node adds from a forwarded request.
 fn bare(text: &str) -> String {
-    let ours = ["Via:", "X-Forwarded-", "X-Request-Id:"];
+    let ours = ["CDN-Loop:", "X-Forwarded-", "X-Request-Id:"];
     let kept =
         text.split_inclusive("\r\n").filter(|line| !ours.iter().any(|o| line.starts_with(o)));
     kept.collect()
@@ -68,7 +66,7 @@ fn malformed_request_closes_the_connection_and_never_reaches_the_service() {
     for body in ["5\nhello", "5\r\nhello\n", "x\r\n", "0\r\n\n", "0\r\nX : y\r\n\r\n", "-1\r\n"] {
         let text = chunked(body);
         let (client, over) = lawful(text.as_bytes(), |pieces| {
-            let told = tell(pieces, OK, is_whole, &Settings::default());
+            let told = tell(pieces, OK, is_whole, |_| {});
             assert!(!told.service.ends_with("0\r\n\r\n"), "{text}: {}", told.service);
             (told.client, told.over)
         });
@@ -173,7 +171,7 @@ fn request_body_and_permitted_trailers_reach_the_service() {
     let sent = request(POST, "Trailer: X-Sum\r\ntransfer-encoding: CHUNKED\r\n") + chunks;
     let whole = |text: &str| text.ends_with("0\r\nX-Sum: 1\r\n\r\n");
     let told = lawful(sent.as_bytes(), |pieces| {
-        let mut told = tell(pieces, OK, whole, &Settings::default());
+        let mut told = tell(pieces, OK, whole, |_| {});
         // Each hop may choose its own chunk boundaries, so compare the decoded body.
         let (head, body) = told.service.split_once("\r\n\r\n").unwrap();
         let mut lines: Vec<_> = body.split("\r\n").collect();
@@ -234,7 +232,7 @@ fn request_head_within_the_limits_passes_and_a_larger_one_is_rejected() {
     ] {
         for size in [text.len(), 1_000, 997] {
             let pieces: Vec<&[u8]> = text.as_bytes().chunks(size).collect();
-            let told = tell(&pieces, OK, is_whole, &Settings::default());
+            let told = tell(&pieces, OK, is_whole, |_| {});
             assert_eq!(code(&told.client), code_of);
             assert_eq!(told.service.is_empty(), !code_of.is_empty());
         }
@@ -250,10 +248,12 @@ fn http_1_0_client_is_served_with_http_1_0_keep_alive_rules() {
     ] {
         let told = told(&request("GET / HTTP/1.0", fields));
         assert_eq!(bare(&told.service), request("GET / HTTP/1.1", ""));
-        assert!(told.service.contains("\r\nVia: 1.0 pico\r\n"), "{}", told.service);
         assert_eq!(told.client, TOLD.replace("\r\n\r\n", &format!("\r\n{connection}\r\n")));
         assert_eq!(told.over, ends, "{fields}");
     }
+    let text = request("GET / HTTP/1.0", "");
+    let service = tell(&[text.as_bytes()], OK, is_whole, |config| config.via = true).service;
+    assert!(service.contains("\r\nVia: 1.0 n0\r\n"), "{service}");
 }
 
 #[test]
@@ -274,7 +274,6 @@ fn connection_close_from_the_client_is_honored_but_not_forwarded() {
 fn response_timeout_starts_only_after_the_request_body_ends() {
     let (response_timeout, body_timeout) = (Duration::from_secs(2), Duration::from_mins(1));
     let limits = Limits { response_timeout, body_timeout, ..Limits::default() };
-    let settings = Settings { limits: Arc::new(limits), ..Settings::default() };
     for fields in ["Content-Length: 10\r\n", "Transfer-Encoding: chunked\r\n"] {
         let piece = |last: bool| match (fields.contains("chunked"), last) {
             (false, _) => "hello",
@@ -282,7 +281,7 @@ fn response_timeout_starts_only_after_the_request_body_ends() {
             (true, true) => "5\r\nhello\r\n0\r\n\r\n",
         };
         let begin = || {
-            let mut way = Way::with(settings.clone());
+            let mut way = Way::with(|config| config.limits = Arc::new(limits.clone()));
             let client = way.client();
             way.say(client, (request(POST, fields) + piece(false)).as_bytes());
             let service = way.service();

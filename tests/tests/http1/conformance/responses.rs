@@ -36,7 +36,6 @@ fn came(line: &str, answer: &[u8]) -> Came {
 }
 
 const GET: &str = "GET / HTTP/1.1";
-const VIA: &str = "Via: 1.1 pico\r\n";
 
 #[test]
 fn interim_responses_are_forwarded_in_order() {
@@ -71,7 +70,7 @@ fn responses_to_head_and_204_and_304_have_no_body() {
     ] {
         let first = answer.split_once("\r\n").unwrap().0;
         let told = came(line, answer.as_bytes());
-        assert_eq!(told.heard, format!("{first}\r\n{kept}{VIA}\r\n"), "{answer}");
+        assert_eq!(told.heard, format!("{first}\r\n{kept}\r\n"), "{answer}");
         assert_eq!(told.over, [false, false], "both connections must stay open: {answer}");
     }
 }
@@ -92,7 +91,7 @@ fn close_delimited_response_is_chunked_for_the_client() {
         let body: String = chunks.chunks_exact(2).map(|pair| pair[1]).collect();
         (head.to_owned(), body, [way.is_over(client), way.agent.closed.contains(&service)])
     });
-    assert_eq!(head, "HTTP/1.1 200 OK\r\nX: y\r\nVia: 1.1 pico\r\nTransfer-Encoding: chunked");
+    assert_eq!(head, "HTTP/1.1 200 OK\r\nX: y\r\nTransfer-Encoding: chunked");
     assert_eq!((body.as_str(), over), ("hello", [false, true]));
     // Only a FIN completes the body. A reset truncates it.
     let (mut way, client, service) = asked(GET, "");

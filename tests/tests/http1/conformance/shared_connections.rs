@@ -2,10 +2,9 @@
 //! body, with or without an upgrade, and after connection-bound authentication such as NTLM.
 
 use super::way::{OK, Way, code, request, status};
-use pico_core::server::Settings;
 
 fn ways() -> [Way; 2] {
-    [Way::new(), Way::over_a_link(&Settings::default())]
+    [Way::new(), Way::over_a_link(|_| {})]
 }
 
 fn offer(more: &str) -> String {
@@ -71,7 +70,7 @@ fn ntlm_connection_is_not_shared_among_clients_of_a_trusted_proxy() {
     for trusted in [false, true] {
         let proxy = trusted.then(|| "192.0.2.0/24".parse().unwrap());
         let trusted_proxies = proxy.into_iter().collect();
-        let mut way = Way::with(Settings { trusted_proxies, ..Settings::default() });
+        let mut way = Way::with(|config| config.trusted_proxies = trusted_proxies);
         let client = way.client();
         way.say(client, signs_in.as_bytes());
         let service = way.service();

@@ -5,7 +5,7 @@ use super::{agent, server};
 use pico_core::host::{Fault, Host as _, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::log_event::LogEvent;
-use pico_core::server::Settings;
+use pico_core::node::NodeConfig;
 use server::At;
 use std::fmt::Debug;
 use std::time::Duration;
@@ -27,17 +27,17 @@ pub(crate) struct Way {
 
 impl Way {
     pub(crate) fn new() -> Self {
-        Self::with(Settings::default())
+        Self::with(|_| {})
     }
 
     /// Creates a path on which the client and the agent use the same node.
-    pub(crate) fn with(settings: Settings) -> Self {
-        Self::over(server::Cluster::of(vec![server::Rig::with(1, settings)]))
+    pub(crate) fn with(change: impl FnOnce(&mut NodeConfig)) -> Self {
+        Self::over(server::Cluster::of(vec![server::Rig::with(1, change)]))
     }
 
     /// Creates a path on which the client and the agent use different nodes.
-    pub(crate) fn over_a_link(settings: &Settings) -> Self {
-        let mut way = Self::over(server::Cluster::with(&[1, 1], settings));
+    pub(crate) fn over_a_link(change: impl Fn(&mut NodeConfig)) -> Self {
+        let mut way = Self::over(server::Cluster::with(&[1, 1], change));
         way.cluster.route(0, "a", 1);
         way.pump();
         way
@@ -250,9 +250,9 @@ pub(crate) fn tell(
     pieces: &[&[u8]],
     answer: &[u8],
     whole: impl Fn(&str) -> bool,
-    settings: &Settings,
+    change: impl Fn(&mut NodeConfig),
 ) -> Told {
-    let mut way = Way::with(settings.clone());
+    let mut way = Way::with(change);
     let client = way.client();
     let mut told = Told { service: String::new(), client: String::new(), over: false };
     let (mut open, mut unanswered) = (Vec::new(), String::new());
@@ -291,7 +291,7 @@ pub(crate) fn is_whole(text: &str) -> bool {
 pub(crate) const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 /// The response `OK` as the client receives it.
-pub(crate) const TOLD: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nVia: 1.1 pico\r\n\r\nok";
+pub(crate) const TOLD: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 /// Returns the status of the last response in `text`, or 0 if there is none.
 pub(crate) fn status(text: &str) -> u16 {

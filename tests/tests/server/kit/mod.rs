@@ -1,25 +1,26 @@
-//! A test harness for a node. The test performs the I/O and delivers the messages between the
-//! workers and the control plane. A bare tunnel state machine plays each agent.
+//! The test harness for nodes, which have the binary's default configuration unless a test changes
+//! it. A [`Rig`] is one node, and a [`Cluster`] is a network of them. A bare tunnel state machine
+//! plays each agent.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 #![allow(dead_code, unused_imports, reason = "each test file uses a part of it")]
 #![allow(unreachable_pub, reason = "a module of tests has no outside")]
 
+pub mod admin;
 mod agent;
 mod cluster;
 pub mod stream_events;
 mod uploader;
 
 pub use agent::Agent;
-pub use cluster::{Cluster, instance_id};
+pub use cluster::Cluster;
 pub use uploader::Uploader;
 
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;
 use pico_core::endpoints::PasswordCheck;
-use pico_core::gossip::{self, NodeId, Timing};
+use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
-use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
-use pico_core::internal::admin::Renderer;
+use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::management::{CredentialCheck, is_credential};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
@@ -29,22 +30,27 @@ use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
 };
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
+use pico_sim::defaults;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The start time of every node.
-const START: Instant = Instant::from_nanos(1);
+/// The start time of a node, unless it is added to a running cluster.
+pub const START: Instant = Instant::from_nanos(1);
 
-/// A connection, identified by its worker's index and its ID.
+/// The number of ticks after which `pass` assumes that a deadline does not advance.
+const TICKS_MAX: usize = 1_000_000;
+
+/// A connection, identified by its worker's index and its ID. The index after the last worker
+/// stands for the control plane.
 pub type At = (usize, ConnId);
 
+/// A node, for which the test performs the I/O.
 pub struct Rig {
     pub now: Instant,
-    pub node: ControlPlane,
+    pub node: Box<ControlPlane>,
     pub workers: Vec<Worker>,
     ids: Vec<ConnIds>,
     /// The bytes that the node wrote to each connection and that the test has not read yet.
@@ -61,8 +67,8 @@ pub struct Rig {
     pub unlistened: Vec<(usize, Port)>,
     /// Dials that have not completed yet.
     pub dials: Vec<(At, SocketAddr)>,
-    /// The DNS lookups that the node has started.
-    pub lookups: Vec<pico_core::id::QueryId>,
+    /// The DNS lookups that have not completed yet, with their names. IP addresses resolve at once.
+    pub lookups: Vec<(QueryId, String)>,
     /// Datagrams that the node sent.
     pub datagrams: Vec<(SocketAddr, Bytes)>,
     /// The peers for which a worker has reported a lost link to the control plane.
@@ -72,8 +78,10 @@ pub struct Rig {
     /// The role of that token on the admin port.
     pub admin_role: Role,
     /// The revocations and the wall-clock time with which credentials are verified.
-    revocations: Index,
+    pub revocations: Index,
     unix: u64,
+    /// The number of revocations that the verifier enforced when the node became ready.
+    pub revocations_when_ready: Option<usize>,
     /// The password checks that the workers have sent.
     pub checks: Vec<PasswordCheck>,
     /// The indexes of the workers whose messages are withheld. The index after the last worker
@@ -96,31 +104,49 @@ pub struct Rig {
 }
 
 impl Rig {
+    /// Creates a single server.
     pub fn new(workers: u16) -> Self {
-        Self::with(workers, Settings::default())
+        Self::with(workers, |_| {})
     }
 
-    pub fn with(workers: u16, settings: Settings) -> Self {
-        let mut config = NodeConfig::from(settings);
+    /// Creates a node that belongs to a cluster, and so does not shut down as a single server.
+    pub fn member(workers: u16) -> Self {
+        Self::with(workers, join_cluster)
+    }
+
+    /// Creates the node `n0`, whose default configuration `change` modifies.
+    pub fn with(workers: u16, change: impl FnOnce(&mut NodeConfig)) -> Self {
+        Self::numbered(0, workers, change)
+    }
+
+    /// Like `with`, for the node with another number.
+    pub fn numbered(node: usize, workers: u16, change: impl FnOnce(&mut NodeConfig)) -> Self {
+        let mut config = default_config(node);
         config.workers = workers;
+        change(&mut config);
         Self::of(config)
     }
 
-    /// Creates a node that has gossip enabled but no peers yet.
-    pub fn among(workers: u16, settings: Settings) -> Self {
-        let gossip =
-            gossip_settings(&settings.node_id, settings.boot, "10.0.0.1:8004".parse().unwrap());
-        Self::with(workers, settings).reconfigured(|config| config.gossip = Some(gossip))
+    /// Creates a node that has run for so long that it no longer holds calls for returning agents.
+    pub fn of(config: NodeConfig) -> Self {
+        let mut rig = Self::start(START, config);
+        rig.pass(defaults::STARTUP_HOLD);
+        if rig.config.seeds == [seed(0)] && rig.config.instance_id == instance_id(0) {
+            // A node that is its own seed must also have finished joining.
+            rig.pass(gossip::Timing::default().catch_up);
+        }
+        rig
     }
 
-    pub fn of(config: NodeConfig) -> Self {
-        let (now, workers) = (START, config.workers);
+    /// Creates a node that starts at `now`.
+    pub fn start(now: Instant, config: NodeConfig) -> Self {
+        let workers = config.workers;
         let seed = Seed::from_u64(5);
         let worker = |id| Worker::new(now, WorkerId(id), &config, &seed);
         let count = usize::from(workers);
         let mut rig = Self {
             now,
-            node: ControlPlane::new(now, &config, &Seed::from_u64(6)).unwrap(),
+            node: Box::new(ControlPlane::new(now, &config, &Seed::from_u64(6)).unwrap()),
             workers: (0..workers).map(worker).collect(),
             ids: vec![ConnIds::new(Side::Accepted); count],
             out: BTreeMap::new(),
@@ -139,6 +165,7 @@ impl Rig {
             admin_role: Role::Operator,
             revocations: Index::default(),
             unix: 0,
+            revocations_when_ready: None,
             checks: Vec::new(),
             deaf: BTreeSet::new(),
             unheard: Vec::new(),
@@ -158,17 +185,6 @@ impl Rig {
     pub fn reconfigured(mut self, change: impl FnOnce(&mut NodeConfig)) -> Self {
         change(&mut self.config);
         Self::of(self.config)
-    }
-
-    /// Makes the admin port render the details of its responses, as `pico server` does.
-    pub fn with_details(self) -> Self {
-        self.reconfigured(|node| node.renderer = Renderer::Detailed(pico_io::admin::render))
-    }
-
-    pub fn with_history(self) -> Self {
-        self.reconfigured(|node| {
-            node.history = Some(pico_core::internal::history::Options::default());
-        })
     }
 
     /// Gives the node empty storage, whose writes the test must answer.
@@ -205,7 +221,7 @@ impl Rig {
     }
 
     pub fn receive(&mut self, (worker, conn): At, bytes: &[u8]) {
-        assert!(self.workers[worker].read_capacity(conn) > 0, "no read capacity on {conn:?}");
+        assert!(self.has_capacity((worker, conn)), "no read capacity on {conn:?}");
         self.input(worker, Input::Received { conn, bytes: BytesMut::from(bytes) });
     }
 
@@ -253,22 +269,56 @@ impl Rig {
         self.settle();
     }
 
-    /// Completes a dial, which succeeds if `there` is true and is refused otherwise.
-    pub fn dialed(&mut self, (worker, conn): At, there: bool) {
-        let peer = "192.0.2.8:8004".parse().unwrap();
-        self.input(
-            worker,
-            if there {
-                Input::Connected { conn, peer }
-            } else {
-                Input::Unreachable { conn, fault: Fault::Refused }
-            },
-        );
+    /// Completes the pending DNS lookups with the results of `look_up`.
+    pub fn resolve(&mut self, look_up: impl Fn(&str) -> Result<Vec<SocketAddr>, Fault>) {
+        for (ask, host) in std::mem::take(&mut self.lookups) {
+            self.input(self.workers.len(), Input::Resolved { ask, result: look_up(&host) });
+        }
+    }
+
+    /// Lets a dial succeed.
+    pub fn connect(&mut self, (worker, conn): At) {
+        self.input(worker, Input::Connected { conn, peer: "192.0.2.8:8004".parse().unwrap() });
+    }
+
+    /// Lets a dial fail.
+    pub fn refuse(&mut self, (worker, conn): At, fault: Fault) {
+        self.input(worker, Input::Unreachable { conn, fault });
+    }
+
+    /// Takes the pending dials, by the number of the node that they are for.
+    pub fn take_dials(&mut self) -> BTreeMap<usize, At> {
+        self.dials.drain(..).map(|(at, to)| (node_at(to).unwrap(), at)).collect()
+    }
+
+    /// Lets a dial succeed, and responds with what `respond` returns for the node's request.
+    pub fn serve(&mut self, at: At, respond: impl FnOnce(&[u8]) -> Vec<u8>) {
+        self.connect(at);
+        let request = self.bytes(at);
+        self.receive(at, &respond(&request));
+    }
+
+    /// Returns the node's response to another node's request.
+    pub fn answer_peer(&mut self, request: &[u8]) -> Vec<u8> {
+        let at = self.accept(0, Port::Gossip);
+        self.receive(at, request);
+        self.bytes(at)
     }
 
     /// Returns whether a connection has read capacity.
     pub fn has_capacity(&self, (worker, conn): At) -> bool {
-        self.workers[worker].read_capacity(conn) > 0
+        match self.workers.get(worker) {
+            Some(worker) => worker.read_capacity(conn) > 0,
+            None => self.node.read_capacity(conn) > 0,
+        }
+    }
+
+    /// Sets the wall clock of the workers and the control plane, in Unix seconds.
+    pub fn set_clock(&mut self, unix: u64) {
+        self.node.handle(self.now, Input::Wall(UnixTime::from_unix(unix)));
+        for worker in 0..self.workers.len() {
+            self.input(worker, Input::Wall(UnixTime::from_unix(unix)));
+        }
     }
 
     /// Returns the earliest deadline of the workers and the control plane.
@@ -327,7 +377,7 @@ impl Rig {
     /// Advances time by `span`, and ticks the node at each of its deadlines.
     pub fn pass(&mut self, span: Duration) {
         let until = self.now + span;
-        for _ in 0..10_000 {
+        for _ in 0..TICKS_MAX {
             let next = self.deadline().filter(|at| *at <= until);
             self.tick(next.unwrap_or(until).max(self.now));
             if next.is_none() {
@@ -341,8 +391,15 @@ impl Rig {
         if let Input::Wall(unix_time) = input {
             self.unix = unix_time.as_unix();
         }
-        self.workers[worker].handle(self.now, input);
+        self.handle(worker, input);
         self.settle();
+    }
+
+    fn handle(&mut self, worker: usize, input: Input<Message>) {
+        match self.workers.get_mut(worker) {
+            Some(worker) => worker.handle(self.now, input),
+            None => self.node.handle(self.now, input),
+        }
     }
 
     /// Performs actions and delivers messages until none are left.
@@ -368,10 +425,13 @@ impl Rig {
                 self.unheard.push(message);
                 continue;
             }
-            match self.workers.get_mut(place) {
-                Some(worker) => worker.handle(self.now, Input::Letter(message)),
-                None if to == Address::Verifier => self.verify(message),
-                None => self.node.handle(self.now, Input::Letter(message)),
+            if matches!(message, Message::Worker(ToWorker::Ready(true))) {
+                self.revocations_when_ready.get_or_insert(self.revocations.all().len());
+            }
+            if to == Address::Verifier {
+                self.verify(message);
+            } else {
+                self.handle(place, Input::Letter(message));
             }
         }
     }
@@ -440,20 +500,17 @@ impl Rig {
                 self.unlistened.push((who, port));
                 self.workers[who].handle(self.now, Input::Unlistened(port));
             }
-            Action::Letter { letter: Message::Driver(message), .. } => match message {
-                DriverRequest::Store(batch) => self.batches.push(batch),
-                DriverRequest::CheckPassword(check) => self.checks.push(*check),
-                DriverRequest::Acme(_)
-                | DriverRequest::LookUpDomain(_)
-                | DriverRequest::Webhook(_)
-                | DriverRequest::RedeemCode(_)
-                | DriverRequest::LogLogin(_)
-                | DriverRequest::PassthroughRules(_)
-                | DriverRequest::CheckToken(_)
-                | _ => {
-                    self.sent_to_driver.push(message);
-                }
-            },
+            Action::Letter { letter: Message::Driver(DriverRequest::Store(batch)), .. } => {
+                self.batches.push(batch);
+            }
+            Action::Letter {
+                letter: Message::Driver(DriverRequest::CheckPassword(check)), ..
+            } => {
+                self.checks.push(*check);
+            }
+            Action::Letter { letter: Message::Driver(request), .. } => {
+                self.sent_to_driver.push(request);
+            }
             Action::Letter { to, letter: mail } => {
                 if let (Address::Node, Message::ControlPlane(ToControlPlane::LinkLost(instance))) =
                     (to, &mail)
@@ -465,26 +522,30 @@ impl Rig {
             Action::Note(event) => self.log_events.push(event),
             Action::Done => self.done[who] = true,
             Action::Dial { conn, to, .. } => self.dials.push(((who, conn), to)),
-            Action::Resolve { ask, .. } => self.lookups.push(ask),
-            Action::Datagram { .. } if self.node.gossip().is_none() => {
-                panic!("a node without gossip sent a datagram")
-            }
+            Action::Resolve { ask, host, port, .. } => match host.parse() {
+                Ok(ip) => {
+                    let result = Ok(vec![SocketAddr::new(ip, port)]);
+                    self.handle(who, Input::Resolved { ask, result });
+                }
+                Err(_) => self.lookups.push((ask, host)),
+            },
             Action::Datagram { to, bytes } => self.datagrams.push((to, bytes)),
         }
     }
 
     /// Writes up to `most` bytes of a connection's outbox, unless its socket is stalled.
     fn write(&mut self, at: At, most: usize) {
-        let worker = &mut self.workers[at.0];
-        let Some(outbox) = worker.outbox(at.1).filter(|_| !self.stuck.contains(&at)) else {
-            return;
+        let outbox = match self.workers.get(at.0) {
+            Some(worker) => worker.outbox(at.1),
+            None => self.node.outbox(at.1),
         };
+        let Some(outbox) = outbox.filter(|_| !self.stuck.contains(&at)) else { return };
         let mut bytes: Vec<u8> = outbox.pieces().flatten().copied().collect();
         bytes.truncate(most);
         let count = bytes.len();
         self.out.entry(at).or_default().append(&mut bytes);
         if count > 0 {
-            worker.handle(self.now, Input::Sent { conn: at.1, count });
+            self.handle(at.0, Input::Sent { conn: at.1, count });
         }
     }
 }
@@ -493,16 +554,42 @@ pub fn data(bytes: &[u8], end: bool) -> StreamEvent {
     StreamEvent::Data { bytes: BytesMut::from(bytes), end }
 }
 
+/// Returns the default configuration of the node `n0`, `n1` and so on.
+pub fn default_config(node: usize) -> NodeConfig {
+    defaults::node_config(gossip_settings(node))
+}
+
 /// Returns the gossip settings of a node in a cluster without keys.
-pub fn gossip_settings(name: &str, instance: InstanceId, addr: SocketAddr) -> gossip::Settings {
-    gossip::Settings {
-        keys: gossip::Keyring::default(),
-        cluster: "pico".into(),
-        boot: instance,
-        generation: 1,
-        id: NodeId::parse(name.as_bytes()).unwrap(),
-        addr,
-        notes: Vec::new(),
-        pace: Timing::default(),
-    }
+pub fn gossip_settings(node: usize) -> gossip::Settings {
+    let name = NodeId::parse(format!("n{node}").as_bytes()).unwrap();
+    gossip::Settings::new(name, instance_id(node), address(node), 1)
+}
+
+pub fn instance_id(node: usize) -> InstanceId {
+    InstanceId(node as u64 + 1)
+}
+
+/// Returns the address of a node's gossip port.
+pub fn address(node: usize) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, u8::try_from(node + 1).unwrap()], 8004))
+}
+
+/// Returns the entry of `cluster.join` for a node.
+pub fn seed(node: usize) -> (String, u16) {
+    (address(node).ip().to_string(), address(node).port())
+}
+
+/// Makes `n0` the seed of a node. `n0` itself then belongs to a cluster even without peers.
+pub fn join_cluster(config: &mut NodeConfig) {
+    config.seeds = vec![seed(0)];
+}
+
+/// Gives a node the cluster's key, without which nodes do not share managed objects.
+pub fn add_cluster_key(config: &mut NodeConfig) {
+    config.gossip.as_mut().unwrap().keys = [gossip::Key::new([7; 32])].into_iter().collect();
+}
+
+/// Returns the number of the node whose gossip port has this address.
+fn node_at(gossip_port: SocketAddr) -> Option<usize> {
+    (0..255).find(|node| address(*node) == gossip_port)
 }

@@ -28,7 +28,7 @@ fn refused(world: &mut World, headers: &str, status: u16) -> Response {
 
 #[test]
 fn only_a_node_with_a_provider_announces_login_to_agents() {
-    const HANDSHAKE: &str = "GET /pico/v1/listener/a HTTP/1.1\r\nHost: n\r\nConnection: upgrade\r\n\
+    const HANDSHAKE: &str = "GET /pico/v1/listener/a HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\n\
         Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     for (mut world, values) in

@@ -1,7 +1,6 @@
 //! Service workers, forms, frames, and the way back to the user's page.
 
 use super::kit::{APP, NAVIGATE, Response, World, ann, user};
-use crate::server::cluster_queries::get;
 use pico_core::internal::login::Failure;
 use pico_core::log_event::LogEvent;
 
@@ -112,12 +111,13 @@ fn key_of_a_mangled_private_link_is_neither_logged_nor_traced() {
     ] {
         let conn = world.send(&format!("GET https://wiki.example.com{start}{KEY}"), "");
         assert_eq!(world.read(conn, "").status(), 401);
-        let node = &mut world.cluster.nodes[conn.0];
+        let node = &world.cluster.nodes[conn.0];
         let Some(LogEvent::Request(request)) = node.log_events.last() else {
             panic!("no access log")
         };
         let (log, id) = (format!("{request:?}"), request.id.clone());
-        let trace = get(node, &format!("/status/requests/{id}")).1.to_string();
+        let trace =
+            world.cluster.request(conn.0, &format!("GET /status/requests/{id}")).1.to_string();
         for text in [log, trace] {
             assert!(text.contains("[redacted]") && !text.contains(KEY), "{text}");
         }

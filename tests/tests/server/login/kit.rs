@@ -1,6 +1,6 @@
 //! A browser and a provider for two nodes with login.
 
-use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
+use crate::server::kit::{Agent, At, Cluster};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::UnixTime;
 use pico_core::auth::EndpointPattern;
@@ -12,7 +12,6 @@ use pico_core::internal::login::{self, AllowList, CodeExchange, Failure, Identit
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::routing::{Hosts, PublicUrl};
-use pico_core::server::Settings;
 use pico_sim::login::sha256;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,22 +59,12 @@ impl World {
     }
 
     pub(super) fn with(change: impl Fn(&mut NodeConfig)) -> Self {
-        let node = |at: usize| {
-            let settings = Settings {
-                node_id: format!("n{at}"),
-                boot: instance_id(at),
-                public_url: PublicUrl::parse("https://*.example.com"),
-                endpoints: Arc::new(
-                    Rules::clone(&rules(&["*@example.com", "group:support"])).into(),
-                ),
-                ..Settings::default()
-            };
-            let mut config = NodeConfig::from(settings);
+        let mut cluster = Cluster::with(&[1, 1], |config| {
+            config.public_url = PublicUrl::parse("https://*.example.com");
+            config.rules = rules(&["*@example.com", "group:support"]);
             config.login = Some(Arc::new(settings_with(&[SECRET])));
-            change(&mut config);
-            Rig::of(config)
-        };
-        let mut cluster = Cluster::of(vec![node(0), node(1)]);
+            change(config);
+        });
         for endpoint in ["app", "wiki", "dev"] {
             cluster.agent(1, 0, endpoint);
         }

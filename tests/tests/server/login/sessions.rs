@@ -336,7 +336,7 @@ fn change_of_a_managed_rule_closes_websockets() {
         node.login = Some(Arc::new(settings_with(&[SECRET])));
     });
     let rig = &mut management_kit::managed(with_login);
-    management_kit::set_clock(rig, START);
+    rig.set_clock(START);
     ok(rig, "PUT /rules/app", r#"{"allow": ["ann@example.com"]}"#);
     let mut agent = Agent::online(rig, 0, "app");
     let cookie = world.jar.remove(&(APP.into(), SESSION.into())).unwrap();

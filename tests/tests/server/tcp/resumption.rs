@@ -1,7 +1,7 @@
 //! How nodes route and observe resumable connections (`spec/resumption.md`).
 
 use super::{CONNECT, WEBSOCKET, refusal, switched, with_header};
-use crate::server::kit::{Agent, At, Cluster, Rig, data};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, default_config};
 use pico_core::auth::{Revocation, Revoked, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::StreamId;
@@ -10,7 +10,6 @@ use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
@@ -37,7 +36,7 @@ fn granted() -> StreamEvent {
 
 /// Establishes a connection from a client of node 0 to an agent of node 1.
 fn across() -> (Cluster, At, StreamId) {
-    let mut c = Cluster::with(&[1, 1], &Settings { log_requests: true, ..Settings::default() });
+    let mut c = Cluster::new(&[1, 1]);
     c.agents.push((1, agent(&mut c.nodes[1], KEY)));
     c.route(0, "~tcp~a", 1);
     let client = c.ask(0, 0, &offer());
@@ -74,7 +73,7 @@ fn an_attempt_reaches_only_the_listener_that_issued_its_ticket() {
 
 #[test]
 fn an_attempt_needs_a_token_and_a_ticket() {
-    let mut rig = Rig::with(1, Settings { tokens: vec![Port::Proxy], ..Settings::default() });
+    let mut rig = Rig::with(1, |config| config.token_ports = vec![Port::Proxy]);
     agent(&mut rig, KEY);
     let client = rig.ask(0, &attempt());
     assert_eq!(refusal(&mut rig, client), "401 unauthenticated");
@@ -101,7 +100,11 @@ fn a_draining_node_moves_connections_without_counting_a_failure() {
         let (mut c, client, stream) = across();
         c.say(0, stream, data(b"\0\0\0\0\x02hi\x03\0\0\0\0", false));
         c.nodes[node].drain();
-        for _ in 0..=Settings::default().drain_delay.as_secs() {
+        // A draining node keeps serving until its agents have moved.
+        if node == 1 {
+            c.agents.push((0, agent(&mut c.nodes[0], KEY)));
+        }
+        for _ in 0..=default_config(0).drain_delay.as_secs() {
             c.pass(Duration::from_secs(1));
         }
         assert!(c.nodes[0].bytes(client).ends_with(b"draining"), "{node}");
@@ -143,7 +146,7 @@ fn pings_do_not_postpone_the_idle_timeout() {
     for (record, expected) in
         [(&b"\x03\0\0\0\0"[..], Some(Reason::Canceled)), (b"\0\0\0\0\x01x", None)]
     {
-        let mut rig = Rig::new(1).reconfigured(|config| {
+        let mut rig = Rig::with(1, |config| {
             config.tcp_idle_timeout = Some(Duration::from_secs(3));
         });
         let mut agent = agent(&mut rig, KEY);
@@ -184,7 +187,7 @@ fn a_draining_node_keeps_a_pinned_connection() {
         let (mut c, _, stream) = across();
         c.say(0, stream, data(b"\x05\0\0\0\0", false));
         c.nodes[node].drain();
-        for _ in 0..=Settings::default().drain_delay.as_secs() {
+        for _ in 0..=default_config(0).drain_delay.as_secs() {
             c.pass(Duration::from_secs(1));
         }
         assert_eq!(reset_reason(&c.heard(0, stream)), None, "{node}");
@@ -243,11 +246,10 @@ fn a_dead_call_does_not_block_its_own_replacement_at_the_stream_limit() {
 fn a_dead_socket_does_not_block_its_own_replacement() {
     let quotas = Quotas { most: [(Quota::ClientConnections, 1)].into(), workers: 1 };
     let limits = Limits { connections: 2, ..Limits::default() }.into();
-    for (settings, expected) in [
-        (Settings { quotas, ..Settings::default() }, "429 quota_exceeded"),
-        (Settings { limits, ..Settings::default() }, "503 overloaded"),
+    for (mut rig, expected) in [
+        (Rig::with(1, |config| config.quotas = quotas), "429 quota_exceeded"),
+        (Rig::with(1, |config| config.limits = limits), "503 overloaded"),
     ] {
-        let mut rig = Rig::with(1, settings);
         let mut agent = agent(&mut rig, KEY);
         for request in [offer(), attempt()] {
             let client = rig.ask(0, &request);

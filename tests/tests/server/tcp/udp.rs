@@ -1,13 +1,13 @@
 //! UDP flows on a node (`spec/udp.md`).
 
-use crate::server::kit::{Agent, At, Cluster, Rig, data};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, default_config};
 use http::StatusCode;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::id::StreamId;
+use pico_core::node::NodeConfig;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
@@ -72,8 +72,11 @@ fn flows_do_not_delay_the_drain_of_either_node() {
     for node in 0..2 {
         let (mut c, client, stream) = across();
         c.nodes[node].drain();
-        (0..=Settings::default().drain_delay.as_secs())
-            .for_each(|_| c.pass(Duration::from_secs(1)));
+        // A draining node keeps serving until its agents have moved.
+        if node == 1 {
+            c.agents.push((0, agent(&mut c.nodes[0], "udp")));
+        }
+        (0..=default_config(0).drain_delay.as_secs()).for_each(|_| c.pass(Duration::from_secs(1)));
         assert!(c.nodes[0].closed.contains(&client), "{node}");
         assert!(matches!(c.heard(0, stream).last(), Some(StreamEvent::Reset(_))), "{node}");
     }
@@ -133,9 +136,9 @@ fn player_beside_two_visits(rig: &mut Rig, agent: &mut Agent) -> At {
     first
 }
 
-fn with_connections(connections: usize) -> Settings {
+fn with_connections(connections: usize) -> impl Fn(&mut NodeConfig) + use<> {
     let limits = Limits { connections, ..Limits::default() };
-    Settings { limits: limits.into(), ..Settings::default() }
+    move |config| config.limits = limits.clone().into()
 }
 
 #[test]
@@ -151,7 +154,7 @@ fn idle_flow_makes_room_at_the_connection_limit() {
 #[test]
 fn flows_of_an_address_replace_each_other_and_leave_its_quota_for_connections() {
     let quotas = Quotas { most: [(Quota::ClientConnections, 3)].into(), workers: 1 };
-    let mut rig = Rig::with(1, Settings { quotas, ..Settings::default() });
+    let mut rig = Rig::with(1, |config| config.quotas = quotas);
     let mut agent = agent(&mut rig, "udp");
     let idle = player_beside_two_visits(&mut rig, &mut agent);
     visit(&mut rig, &mut agent);
@@ -167,7 +170,7 @@ fn flows_of_an_address_replace_each_other_and_leave_its_quota_for_connections() 
 #[test]
 fn idle_flow_makes_room_at_the_stream_limit_of_a_tunnel() {
     let limits = Limits { connections: 3, streams: 3, ..Limits::default() };
-    let mut rig = Rig::with(2, Settings { limits: limits.into(), ..Settings::default() });
+    let mut rig = Rig::with(2, |config| config.limits = limits.into());
     let mut agent = Agent::open(&mut rig, 1, Port::Upstream, "/pico/v1/listener/a/udp", None);
     let idle = player_beside_two_visits(&mut rig, &mut agent);
     let mut info = ConnectionInfo::default();
