@@ -2653,6 +2653,11 @@
   killed-by: { tests: [server::stalled_threads] }
 
 # Known nodes and problems
+- name: repeated-deletion-is-not-pushed
+  file: core/src/node/api/management/transaction.rs
+  find: self.required_records.extend(self.records.record(kind, key.as_bytes()).cloned());
+  replace: _ = (kind, key);
+  killed-by: { tests: [server::records_cluster::repeated_deletion] }
 - name: missing-nodes-cause-no-doubt
   file: core/src/node/control_plane/pushes.rs
   find: self.roster.is_complete() && self.unanswered.is_empty()

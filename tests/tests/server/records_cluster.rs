@@ -286,3 +286,26 @@ fn empty_node_admits_nobody_until_it_has_copied_the_records_once() {
     start_at_level_two(c, 0, &[1]);
     assert_eq!(admitting_nodes(c), [0]);
 }
+
+#[test]
+fn repeated_deletion_reaches_a_node_that_missed_the_first() {
+    let c = &mut Cluster::default();
+    start_with(c, 0, &[], add_cluster_key);
+    start_with(c, 1, &[0], add_cluster_key);
+    c.pass(SECOND * 3);
+    // From here on, a node receives changes only if they are pushed.
+    c.blocks_pulls = true;
+    let has_tenant = |c: &mut Cluster| c.request(1, "GET /tenants/acme").0 == 200;
+    assert_eq!(c.request(0, "PUT /tenants/acme").0, 201);
+    assert!(has_tenant(c));
+
+    c.shut.insert(1);
+    let (_, first) = c.request(0, "DELETE /tenants/acme");
+    assert!(first["warning_codes"].to_string().contains("nodes_unreachable"), "{first}");
+    c.shut.clear();
+    c.pass(SECOND * 3);
+    assert!(has_tenant(c));
+
+    c.request(0, "DELETE /tenants/acme");
+    assert!(!has_tenant(c));
+}
