@@ -1682,7 +1682,7 @@
 
 # Clocks and problems
 - name: revocation-ignores-other-clocks
-  file: core/src/node/control_plane/clocks.rs
+  file: core/src/node/model/clocks.rs
   find: "revocation.at.saturating_add(shift)"
   replace: "revocation.at.saturating_add(shift.min(1))"
   killed-by: { tests: [server::clocks] }
@@ -1692,7 +1692,7 @@
   replace: clocks.uncovered_skew(&revocation).filter(|_| false)
   killed-by: { tests: [server::clocks] }
 - name: half-of-the-clocks-is-a-majority
-  file: core/src/node/control_plane/clocks.rs
+  file: core/src/node/model/clocks.rs
   find: "agreeing > half"
   replace: "agreeing >= half"
   killed-by: { tests: [server::clocks] }
@@ -2664,7 +2664,7 @@
   replace: self.unanswered.is_empty()
   killed-by: { simulator: run --scenario blocked-link }
 - name: reads-ignore-missing-nodes
-  file: core/src/node/control_plane/known_nodes.rs
+  file: core/src/node/api/node_view/cluster.rs
   find: if roster.is_isolated || !silent.is_empty() {
   replace: if roster.is_isolated {
   killed-by: { simulator: run --scenario blocked-link }

@@ -5,6 +5,7 @@ pub(crate) mod admin;
 pub(crate) mod cluster_query;
 pub(crate) mod domains;
 pub(crate) mod management;
+pub(super) mod node_view;
 pub(crate) mod problems;
 pub(crate) mod status_query;
 pub(super) mod traffic;

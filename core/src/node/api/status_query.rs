@@ -9,8 +9,8 @@ use crate::node::api::admin::Edit;
 use crate::node::api::admin::Response;
 use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::cluster_query::{ClusterQuery as _, Context};
+use crate::node::api::node_view::NodeView;
 use crate::node::api::problems::{self, Problems};
-use crate::node::control_plane::ControlPlane;
 use crate::node::model::counters::{Counters, LinkState};
 use crate::node::model::status::entries::{NodeEntry, TunnelEntry};
 use crate::node::model::status::report::{ControlPlaneData, StatusReport, WorkerData};
@@ -72,7 +72,7 @@ impl StatusQuery {
         }
     }
 
-    pub(in crate::node) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
+    pub(in crate::node) fn gather_node(&mut self, node: &NodeView<'_>, cx: &Context<'_>) {
         let filter = TenantFilter::parse(self.tenant.as_deref(), node.registry());
         let is_selected = |id: &EndpointId| filter.includes(&RouteKey::decode(id.clone()).id);
         self.is_outside_tenant = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));

@@ -10,7 +10,7 @@ use crate::node::api::admin::{RequestId, Response};
 use crate::node::api::cluster_query::QueryError;
 use crate::node::message::{CertificateUpdate, ToAcme};
 use crate::node::message::{DriverRequest, Message};
-use crate::node::model::certificates::{AcmeReport, RenewalReceipt, Row};
+use crate::node::model::certificates::{AcmeReport, RenewalReceipt};
 use crate::routing::PeerHealth;
 
 /// The control plane's view of the ACME client.
@@ -103,11 +103,6 @@ impl Acme {
 }
 
 impl ControlPlane {
-    /// Returns the node's certificates.
-    pub(in crate::node) fn certificates(&self) -> impl Iterator<Item = &Row> {
-        self.snapshot.certificate_files.iter().chain(&self.acme.report.rows)
-    }
-
     pub(super) fn update_certificates(&mut self, update: CertificateUpdate) {
         match update {
             CertificateUpdate::Write(key, value, expires) => {

@@ -2,19 +2,20 @@
 //! cluster.
 
 use super::ControlPlane;
+use super::Lifecycle;
+use super::cluster::peers_of;
 use super::peer_request::Purpose;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::cluster::api::MissingReason;
-use crate::cluster::gossip;
-use crate::node::api::admin::queries::{Action, Input, Member};
-use crate::node::api::admin::{Caller, Operation, Request, RequestId, Response};
+use crate::node::api::admin::queries::{Action, Input};
+use crate::node::api::admin::{Operation, Request, RequestId, Response};
 use crate::node::api::cluster_query::response::MissingNodes;
 use crate::node::api::cluster_query::{Context, Job};
+use crate::node::api::node_view::{ClusterView, NodeView, Readiness};
 use crate::node::message::ToWorker;
-use crate::node::model::roster::Absence;
 use crate::node::model::status::Query;
+use crate::routing::Peers;
 
 impl ControlPlane {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
@@ -33,7 +34,7 @@ impl ControlPlane {
                 }
             }
             Operation::Query(job, _) if job.is_cluster_wide() && !request.is_from_peer() => {
-                let (members, missing) = self.query_recipients(&request.caller);
+                let (members, missing) = self.cluster_view().query_recipients(&request.caller);
                 self.send_to_queries(Input::Start(request, members, missing));
             }
             Operation::Query(..) => {
@@ -51,29 +52,6 @@ impl ControlPlane {
         }
     }
 
-    /// Returns the other nodes that a cluster-wide query asks, and the known nodes that it lacks.
-    fn query_recipients(&self, caller: &Caller) -> (Vec<Member>, MissingNodes) {
-        let roster = self.roster();
-        let missing: MissingNodes = roster
-            .silent(self.clock.now())
-            .filter_map(|node| {
-                let reason = match node.absence {
-                    Absence::Dead => MissingReason::Dead,
-                    Absence::Unreachable | Absence::SilentSeed => MissingReason::Unreachable,
-                    Absence::Suspect => return None,
-                };
-                // A seed is named by its address, which tenants must not learn.
-                let is_hidden = node.absence == Absence::SilentSeed && caller.tenant().is_some();
-                Some((if is_hidden { "seed".into() } else { node.name.clone() }, reason))
-            })
-            .collect();
-        let members = self.gossip().into_iter().flat_map(gossip::Machine::members);
-        let members = members
-            .filter(|it| roster.state_of(it).is_live() && !missing.contains_key(it.id.as_str()))
-            .map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state));
-        (members.collect(), missing)
-    }
-
     /// Responds to a query to this node alone. A list of the cluster's state warns if it may be
     /// outdated.
     fn send_report(&mut self, request: &Request, mut response: Response) {
@@ -83,7 +61,7 @@ impl ControlPlane {
                 Query::Endpoints(_) | Query::Endpoint(_) | Query::Revocations(_)
             )
         {
-            response = response.with_warnings(self.read_warnings(&self.roster(), &request.caller));
+            response = response.with_warnings(self.cluster_view().read_warnings(&request.caller));
         }
         self.respond(request.id, response);
     }
@@ -104,7 +82,7 @@ impl ControlPlane {
                     self.send_to_worker(worker, ToWorker::Query(query, request));
                 }
                 Action::QueryControlPlane(query, request, mut job) => {
-                    job.gather_node(self, &self.query_context(&request));
+                    job.gather_node(&self.view(), &self.query_context(&request));
                     self.queries.handle(self.clock.now(), Input::ControlPlanePart(query, job));
                 }
                 Action::QueryPeer { query, node, addr, target, deadline } => {
@@ -119,7 +97,8 @@ impl ControlPlane {
                     }
                 }
                 Action::Finish(request, job, missing) => {
-                    let json = job.query.finish(self, &self.query_context(&request), &missing);
+                    let json =
+                        job.query.finish(&self.view(), &self.query_context(&request), &missing);
                     self.respond(request.id, json.into());
                 }
                 Action::Report(request, response) => self.send_report(&request, response),
@@ -131,12 +110,75 @@ impl ControlPlane {
         }
     }
 
+    fn view(&self) -> NodeView<'_> {
+        let readiness = match self.lifecycle {
+            _ if self.is_ready() => Readiness::Ready,
+            Lifecycle::Joining | Lifecycle::Serving => Readiness::Starting,
+            Lifecycle::Draining(_)
+            | Lifecycle::Closing(..)
+            | Lifecycle::Leaving(_)
+            | Lifecycle::Stopped => Readiness::Draining,
+        };
+        NodeView {
+            now: self.clock.now(),
+            config: &self.config,
+            snapshot: &self.snapshot,
+            readiness,
+            cluster: self.cluster_view(),
+            routes: &self.routes,
+            agents: &self.precedence,
+            health: &self.health,
+            records: &self.records,
+            management: self.management.as_ref(),
+            revocations: &self.revocations.list.active,
+            history: self.history(),
+            traffic: &self.traffic,
+            acme: &self.acme.report,
+            renewal_deadlines: &self.renewal_deadlines,
+            config_digests: &self.config_digests,
+            file_status: &self.file_status,
+            has_outdated_routes: self.has_outdated_routes(),
+            is_near_revocation_limit: self.revocations.list.len()
+                >= super::revocations::list::CAPACITY_WARNING_THRESHOLD,
+            is_usage_storage_full: self.usage_ledger.is_full(),
+        }
+    }
+
+    pub(super) fn cluster_view(&self) -> ClusterView<'_> {
+        let now = self.clock.now();
+        let nodes = || self.peers().iter();
+        let cluster = self.cluster.as_ref();
+        let responsive = nodes()
+            .filter(|(node, _)| cluster.is_some_and(|cluster| cluster.is_responsive(**node)));
+        let rejecting = nodes().filter(|(node, _)| {
+            cluster.is_some_and(|cluster| cluster.reachability.rejects_handshakes(**node))
+        });
+        ClusterView {
+            now,
+            node_name: &self.config.node_id,
+            gossip: self.gossip(),
+            peers: self.peers(),
+            roster: self.roster(),
+            responsive_nodes: responsive.map(|(node, _)| *node).collect(),
+            rejecting_nodes: rejecting.map(|(_, peer)| peer.id.clone()).collect(),
+            join_failures: cluster
+                .map(|cluster| cluster.join_failures(now, &self.records))
+                .unwrap_or_default(),
+            is_catching_up: self.is_catching_up(),
+            missing_rules_warning: self.missing_rules_warning(),
+        }
+    }
+
+    fn peers(&self) -> &Peers {
+        peers_of(self.cluster.as_ref())
+    }
+
     fn query_context<'a>(&'a self, request: &'a Request) -> Context<'a> {
         Context {
             now: self.clock.now(),
             node_name: &self.config.node_id,
             request,
-            registry: self.registry(),
+            registry: &self.snapshot.registry,
         }
     }
 }

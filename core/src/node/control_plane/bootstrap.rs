@@ -2,7 +2,6 @@
 //! (`spec/objects.md#nodes-that-start-empty`).
 
 use super::cluster::Cluster;
-use super::management::version;
 use super::{ControlPlane, Lifecycle};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -12,6 +11,7 @@ use crate::interface::event::Event;
 use crate::node::model::config::{NodeConfig, SecurityLevel};
 use crate::node::model::directory_entry::{BootstrapStage, DirectoryEntry};
 use crate::node::model::stored_state::INCOMPLETE_KEY;
+use crate::node::model::version::version;
 
 /// The bootstrap stages of this node and of the live nodes.
 #[derive(Debug)]

@@ -118,7 +118,7 @@ impl ControlPlane {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }
             DirectoryEntry::ObjectSupport(support) => {
-                self.management.iter_mut().for_each(|it| it.peers.update(node, support));
+                self.management.iter_mut().for_each(|it| it.set_peer_support(node, support));
             }
             DirectoryEntry::Bootstrap(stage) => self.on_peer_stage(node, stage),
             // A stand-in would widen its revocation to all issuers.

@@ -3,7 +3,6 @@
 //! place that decides whether such a response may lack the warning `nodes_unreachable`.
 
 use super::ControlPlane;
-use super::known_nodes::describe_missing;
 use super::pushes::{Doubts, PUSH_TIMEOUT};
 use super::revocations::AppliedEdit;
 use crate::access::auth::Revocation;
@@ -14,6 +13,7 @@ use crate::basics::time::Instant;
 use crate::cluster::records::{self, Push, Record};
 use crate::node::api::admin::{Caller, Request, RequestId};
 use crate::node::api::management::{Error, Output, ports};
+use crate::node::api::node_view::describe_missing;
 use crate::node::message::{EnforcedVersion, ToWorker};
 
 /// The changes that have been made, and whose responses wait.

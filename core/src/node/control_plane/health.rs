@@ -8,11 +8,12 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
+use crate::node::api::node_view::UpstreamHealth;
 use crate::node::model::directory_entry::DirectoryEntry;
 use crate::node::model::status::entries::{AvoidedUpstreams, TunnelHealth};
 use crate::node::model::status::report::HealthMetrics;
 use crate::routing::{
-    AgentDistance, AgentState, EjectionChange, RouteKey, ShortKey, Target, Upstream,
+    AgentDistance, AgentState, EjectionChange, RouteKey, Routes, ShortKey, Target, Upstream,
 };
 
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
@@ -28,6 +29,82 @@ pub(super) struct Health {
     last_pruned_at: Option<Instant>,
     /// The total number of ejections.
     ejection_count: u64,
+}
+
+impl Health {
+    /// Iterates over the ejected targets. Another node occurs once for each endpoint.
+    fn ejected_targets(&self, now: Instant) -> impl Iterator<Item = Target> {
+        let current = self.ejected_until.iter().filter(move |(_, until)| now < **until);
+        current.map(|((_, target), _)| *target)
+    }
+}
+
+impl UpstreamHealth for Health {
+    fn metrics(&self, now: Instant) -> HealthMetrics {
+        let count = |wanted| self.unavailable.values().filter(|state| **state == wanted).count();
+        HealthMetrics {
+            paused: count(AgentState::Paused),
+            unhealthy: count(AgentState::Unhealthy),
+            ejected: self.ejected_targets(now).count(),
+            ejections: self.ejection_count,
+        }
+    }
+
+    fn tunnel_health(&self, now: Instant) -> BTreeMap<(WorkerId, u64), TunnelHealth> {
+        let mut tunnels: BTreeMap<_, TunnelHealth> = BTreeMap::new();
+        for (target, state) in &self.unavailable {
+            if let Target::Tunnel { worker, conn } = *target
+                && *state == AgentState::Unhealthy
+            {
+                tunnels.entry((worker, conn.number())).or_default().unhealthy = true;
+            }
+        }
+        for target in self.ejected_targets(now) {
+            if let Target::Tunnel { worker, conn } = target {
+                tunnels.entry((worker, conn.number())).or_default().ejected = true;
+            }
+        }
+        tunnels
+    }
+
+    fn avoided_upstreams(
+        &self,
+        now: Instant,
+        routes: &Routes,
+        endpoint: &RouteKey,
+        upstream: Upstream,
+    ) -> AvoidedUpstreams {
+        let available = routes.availability(endpoint).available_tunnels(upstream);
+        let until = self.ejected_until.get(&(endpoint.clone(), upstream.place));
+        let is_ejected = until.is_some_and(|until| now < *until);
+        AvoidedUpstreams {
+            unavailable: u64::from(upstream.weight - available),
+            ejected: if is_ejected { available.into() } else { 0 },
+        }
+    }
+
+    fn failed_replicas(&self, now: Instant, routes: &Routes, endpoint: &RouteKey) -> Vec<Target> {
+        let mut failed = Vec::new();
+        if self.unavailable.is_empty() && self.failed_at.is_empty() {
+            return failed;
+        }
+        let availability = routes.availability(endpoint);
+        let is_ejected = |target: Target| {
+            let at = self.failed_at.get(&(ShortKey::from_route_key(endpoint), target));
+            at.is_some_and(|at| now < *at + PROBLEM_LIFETIME)
+        };
+        let mut has_working_upstream = false;
+        for target in routes.upstreams(endpoint).iter().map(|upstream| upstream.place) {
+            let is_available = availability.is_available(target);
+            let is_unhealthy = self.unavailable.get(&target) == Some(&AgentState::Unhealthy);
+            if is_unhealthy || is_available && is_ejected(target) {
+                failed.push(target);
+            } else if is_available {
+                has_working_upstream = true;
+            }
+        }
+        if has_working_upstream { failed } else { Vec::new() }
+    }
 }
 
 impl ControlPlane {
@@ -124,82 +201,6 @@ impl ControlPlane {
         } else if self.health.ejected_until.remove(&key).is_some() {
             self.events.push(Event::UpstreamRestored { endpoint, upstream });
         }
-    }
-
-    pub(super) fn health_metrics(&self) -> HealthMetrics {
-        let count =
-            |wanted| self.health.unavailable.values().filter(|state| **state == wanted).count();
-        HealthMetrics {
-            paused: count(AgentState::Paused),
-            unhealthy: count(AgentState::Unhealthy),
-            ejected: self.ejected_targets().count(),
-            ejections: self.health.ejection_count,
-        }
-    }
-
-    /// Returns the health of this node's unhealthy and ejected tunnels, by tunnel ID.
-    pub(super) fn tunnel_health(&self) -> BTreeMap<(WorkerId, u64), TunnelHealth> {
-        let mut tunnels: BTreeMap<_, TunnelHealth> = BTreeMap::new();
-        for (target, state) in &self.health.unavailable {
-            if let Target::Tunnel { worker, conn } = *target
-                && *state == AgentState::Unhealthy
-            {
-                tunnels.entry((worker, conn.number())).or_default().unhealthy = true;
-            }
-        }
-        for target in self.ejected_targets() {
-            if let Target::Tunnel { worker, conn } = target {
-                tunnels.entry((worker, conn.number())).or_default().ejected = true;
-            }
-        }
-        tunnels
-    }
-
-    /// Iterates over the ejected targets. Another node occurs once for each endpoint.
-    fn ejected_targets(&self) -> impl Iterator<Item = Target> {
-        let current =
-            self.health.ejected_until.iter().filter(|(_, until)| self.clock.now() < **until);
-        current.map(|((_, target), _)| *target)
-    }
-
-    /// Counts the unavailable and the ejected tunnels behind one upstream of `endpoint`.
-    pub(super) fn avoided_upstreams(
-        &self,
-        endpoint: &RouteKey,
-        upstream: Upstream,
-    ) -> AvoidedUpstreams {
-        let available = self.routes.availability(endpoint).available_tunnels(upstream);
-        let until = self.health.ejected_until.get(&(endpoint.clone(), upstream.place));
-        let is_ejected = until.is_some_and(|until| self.clock.now() < *until);
-        AvoidedUpstreams {
-            unavailable: u64::from(upstream.weight - available),
-            ejected: if is_ejected { available.into() } else { 0 },
-        }
-    }
-
-    /// Returns the unhealthy and the ejected upstreams of `endpoint`, provided that another
-    /// upstream works. Other nodes report their own unhealthy tunnels.
-    pub(in crate::node) fn failed_replicas(&self, endpoint: &RouteKey) -> Vec<Target> {
-        let mut failed = Vec::new();
-        if self.health.unavailable.is_empty() && self.health.failed_at.is_empty() {
-            return failed;
-        }
-        let availability = self.routes.availability(endpoint);
-        let is_ejected = |target: Target| {
-            let at = self.health.failed_at.get(&(ShortKey::from_route_key(endpoint), target));
-            at.is_some_and(|at| self.clock.now() < *at + PROBLEM_LIFETIME)
-        };
-        let mut has_working_upstream = false;
-        for target in self.routes.upstreams(endpoint).iter().map(|upstream| upstream.place) {
-            let is_available = availability.is_available(target);
-            let is_unhealthy = self.health.unavailable.get(&target) == Some(&AgentState::Unhealthy);
-            if is_unhealthy || is_available && is_ejected(target) {
-                failed.push(target);
-            } else if is_available {
-                has_working_upstream = true;
-            }
-        }
-        if has_working_upstream { failed } else { Vec::new() }
     }
 
     /// Names a target as the status API does.

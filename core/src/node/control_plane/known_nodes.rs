@@ -4,14 +4,11 @@
 use super::{ControlPlane, Lifecycle};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::api::management::Warnings;
 use crate::cluster::departures;
 use crate::cluster::gossip::Machine;
 use crate::cluster::management::usage::Watermark;
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
-use crate::node::api::admin::Caller;
-use crate::node::api::management::summarize;
-use crate::node::model::roster::{MissingNode, Roster};
+use crate::node::model::roster::Roster;
 use crate::node::model::stored_state::IDENTITY_KEY;
 
 impl ControlPlane {
@@ -33,47 +30,8 @@ impl ControlPlane {
         }
     }
 
-    /// Returns the names of the live nodes that reject this node's handshakes.
-    pub(in crate::node) fn nodes_rejecting_handshakes(&self) -> BTreeSet<String> {
-        let Some(cluster) = &self.cluster else { return BTreeSet::new() };
-        let rejecting = cluster
-            .peers
-            .iter()
-            .filter(|(node, _)| cluster.reachability.rejects_handshakes(**node));
-        rejecting.map(|(_, peer)| peer.id.clone()).collect()
-    }
-
-    /// Returns the warnings for a read of this node's copy of the cluster's state.
-    pub(super) fn read_warnings(&self, roster: &Roster, caller: &Caller) -> Warnings {
-        let mut warnings = Warnings::default();
-        let silent: Vec<_> = roster.silent(self.clock.now()).collect();
-        if roster.is_isolated || !silent.is_empty() {
-            let details = describe_missing(silent, Vec::new(), caller);
-            let text = format!("the result may be outdated: some nodes are unreachable{details}");
-            warnings.add("nodes_unreachable", [text]);
-        } else if self.is_catching_up() {
-            warnings.add("catching_up", [CATCHING_UP_MESSAGE]);
-        }
-        warnings.add("node_isolated", self.missing_rules_warning());
-        warnings
-    }
-
-    /// Returns the warnings for a change that has found nothing to do. Unlike a read, a change warns
-    /// as soon as a node is missing.
-    pub(super) fn missing_node_warnings(&self, caller: &Caller) -> Warnings {
-        let roster = self.roster();
-        if roster.missing.is_empty() {
-            return self.read_warnings(&roster, caller);
-        }
-        let details = describe_missing(&roster.missing, Vec::new(), caller);
-        let mut warnings = Warnings::default();
-        let text = format!("some nodes are unreachable{details}, and may disagree with this node");
-        warnings.add("nodes_unreachable", [text]);
-        warnings
-    }
-
     /// Returns whether this node may still lack the changes of a node that was missing.
-    fn is_catching_up(&self) -> bool {
+    pub(super) fn is_catching_up(&self) -> bool {
         let now = self.clock.now();
         let Some(at) = self.cluster.as_ref().and_then(|cluster| cluster.last_reunion(now)) else {
             return false;
@@ -137,32 +95,9 @@ impl ControlPlane {
     }
 }
 
-/// Returns the end of a warning, which names the missing nodes and adds other `findings`. Tenants do
-/// not learn about nodes.
-pub(super) fn describe_missing<'a>(
-    nodes: impl IntoIterator<Item = &'a MissingNode>,
-    mut findings: Vec<String>,
-    caller: &Caller,
-) -> String {
-    let mut hint = "";
-    for node in nodes {
-        findings.push(node.describe());
-        if node.is_forgettable() {
-            hint = "; if a node is gone for good, run pico node forget";
-        }
-    }
-    if caller.tenant().is_some() || findings.is_empty() {
-        return String::new();
-    }
-    format!(" ({}{hint})", summarize(&findings))
-}
-
 /// How long it takes to learn by gossip whether a returning node has newer records.
 const SUMMARY_DELAY: Duration = Duration::from_secs(2);
 /// The time after which a lag is no longer attributed to a node's return.
 const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 /// How long the departure of a previous run is kept. It outlasts that run's traces in gossip.
 const RETIREMENT_SECONDS: u64 = 3 * 24 * 60 * 60;
-
-const CATCHING_UP_MESSAGE: &str =
-    "the result may be outdated: this node is catching up with nodes that were unreachable";

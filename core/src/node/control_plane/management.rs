@@ -7,15 +7,14 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::AuditEntry;
-use crate::cluster::gossip::{self, METADATA_PROGRAM, Member};
-use crate::cluster::management::grants;
+use crate::cluster::gossip::{self, Member};
 use crate::cluster::records::{Input, Kind, Page, Push, WriteLockRequest};
 use crate::node::api::admin::{Operation, Request, Response};
-use crate::node::api::management::{
-    Action, Context, Management, PORTS_MIN_VERSION, WRITE_LOCK_SINCE,
-};
+use crate::node::api::management::{Action, Context, Management, WRITE_LOCK_SINCE};
+use crate::node::api::node_view::EffectiveAccess;
 use crate::node::message::ToWorker;
 use crate::node::model::directory_entry::DirectoryEntry;
+use crate::node::model::version::version;
 use crate::routing::Peers;
 
 impl ControlPlane {
@@ -80,10 +79,10 @@ impl ControlPlane {
     pub(super) fn run_management_request(&mut self, request: &Arc<Request>, is_granted: bool) {
         let Operation::Manage(command) = &request.operation else { return };
         let roster = self.roster();
-        let read_warnings = self.read_warnings(&roster, &request.caller);
+        let read_warnings = self.cluster_view().read_warnings(&request.caller);
         let none = Peers::new();
         let missing_rules_warning = self.missing_rules_warning();
-        let (clocks, oldest_version) = (self.clocks(), self.oldest_version());
+        let (clocks, oldest_version) = (self.clocks(), self.cluster_view().oldest_version());
         let (clock_lead, has_clock_skew) =
             (clocks.plausible_lead(), clocks.skews().next().is_some());
         let Some(management) = &mut self.management else {
@@ -97,7 +96,10 @@ impl ControlPlane {
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
             routes: &self.routes,
             history: self.history.as_deref(),
-            is_private: &|key| self.precedence.has_protected_agent(key, &self.routes),
+            is_private: &|key| {
+                EffectiveAccess::new(&self.config, &self.snapshot, &self.routes, &self.precedence)
+                    .has_protected_agent(key)
+            },
             revocations: &self.revocations.list.active,
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             oldest_version,
@@ -116,41 +118,6 @@ impl ControlPlane {
             self.await_confirmation(request, Outcome::Object(output), records);
         }
         self.pump_records();
-    }
-
-    /// Returns the tenants that have a valid credential with plain names.
-    pub(in crate::node) fn plain_name_holders(&self, unix: u64) -> BTreeSet<&str> {
-        grants::plain_name_holders(&self.snapshot.registry, &self.revocations.list.active, unix)
-    }
-
-    pub(super) fn oldest_version(&self) -> Option<[u32; 3]> {
-        let live = self.gossip()?.views().map(|view| view.member).filter(|it| it.state.is_live());
-        live.filter_map(version).min()
-    }
-
-    /// Iterates over the names of the live nodes that predate public ports and wildcard domains.
-    pub(in crate::node) fn nodes_without_port_support(&self) -> impl Iterator<Item = &str> {
-        self.nodes_older_than(PORTS_MIN_VERSION)
-    }
-
-    /// Iterates over the names of the live nodes whose version is below `minimum`.
-    pub(in crate::node) fn nodes_older_than(
-        &self,
-        minimum: [u32; 3],
-    ) -> impl Iterator<Item = &str> {
-        let all = self.gossip().into_iter().flat_map(gossip::Machine::members);
-        all.filter(move |member| {
-            member.state.is_live() && version(member).is_some_and(|own| own < minimum)
-        })
-        .map(|member| member.id.as_str())
-    }
-
-    /// Iterates over the names of the live nodes that do not enforce managed objects.
-    pub(in crate::node) fn nodes_without_object_support(&self) -> impl Iterator<Item = &str> {
-        let both = self.management.iter().zip(&self.cluster);
-        both.flat_map(|(management, cluster)| {
-            management.peers.without_object_support(&cluster.peers)
-        })
     }
 
     /// Adds a change outside of the management API, such as a revocation, to the audit log.
@@ -205,11 +172,4 @@ impl ControlPlane {
             }
         }
     }
-}
-
-/// Returns the version of Pico that a node reports.
-pub(super) fn version(member: &Member) -> Option<[u32; 3]> {
-    let (_, text) = member.notes.iter().find(|entry| entry.0 == METADATA_PROGRAM)?;
-    let mut numbers = text.split(['.', '-']).map(|it| it.parse().unwrap_or(0));
-    Some(core::array::from_fn(|_| numbers.next().unwrap_or(0)))
 }

@@ -16,12 +16,10 @@ mod acme;
 mod admin;
 mod balance;
 mod bootstrap;
-mod clocks;
 mod cluster;
 mod cluster_events;
 mod confirmations;
 mod domains;
-mod effective_access;
 mod evacuation;
 mod generated_names;
 mod health;
@@ -41,7 +39,6 @@ mod pushes;
 mod quotas;
 mod reachability;
 mod replication;
-mod report;
 mod restart;
 pub(crate) mod revocations;
 mod seeds;
@@ -59,7 +56,7 @@ mod write_lock;
 use crate::access::auth::index::Index;
 use crate::access::auth::{Revocation, Revoked};
 use crate::access::quotas::Quota;
-use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -77,11 +74,12 @@ use crate::node::api::admin::TenantRateLimiter;
 use crate::node::api::admin::queries::{self, Queries};
 use crate::node::api::management::{LastUse, Management};
 use crate::node::message::{Message, ToControlPlane, ToWorker};
+use crate::node::model::clocks::{Clocks, SkewLog};
 use crate::node::model::config::{ConfigError, NodeConfig};
 use crate::node::model::snapshot::Snapshot;
-use crate::routing::{RouteKey, Routes, Target};
+use crate::proxy::traffic::Counts;
+use crate::routing::{Peer, RouteKey, Routes, Target};
 use balance::Rebalancer;
-use clocks::{Clocks, SkewLog};
 use cluster::Cluster;
 use evacuation::Evacuation;
 use health::Health;
@@ -108,8 +106,8 @@ pub struct ControlPlane {
     /// For metrics: when a certificate's renewal is overdue, by port name.
     renewal_deadlines: BTreeMap<&'static str, u64>,
     /// The digests of the settings that all nodes should share.
-    pub(super) config_digests: crate::node::api::problems::Digests,
-    pub(super) file_status: crate::node::api::problems::FileStatus,
+    config_digests: crate::node::api::problems::Digests,
+    file_status: crate::node::api::problems::FileStatus,
     acme: acme::Acme,
     routes: Routes,
     rebalancer: Rebalancer,
@@ -132,8 +130,6 @@ pub struct ControlPlane {
     traffic: crate::proxy::traffic::Store,
     usage_ledger: Ledger,
     usage_handover: usage::Handover,
-    /// The latency from which a request is slow.
-    pub(super) slow_request_threshold: core::time::Duration,
     records: records::Machine,
     bootstrap: bootstrap::Bootstrap,
     history: Option<Box<History>>,
@@ -160,7 +156,7 @@ pub struct ControlPlane {
     watchdog: watchdog::Watchdog,
     actions: VecDeque<Action<Message>>,
     events: Events,
-    pub(super) config: Arc<NodeConfig>,
+    config: Arc<NodeConfig>,
 }
 
 impl ControlPlane {
@@ -217,7 +213,6 @@ impl ControlPlane {
                 seed.fork_at("usage", config.instance_id.0).into_rng().next_u32(),
             ),
             usage_handover: usage::Handover::default(),
-            slow_request_threshold: config.slow_request,
             records: records::Machine::new(records),
             bootstrap: bootstrap::Bootstrap::new(config),
             history: config.history.clone().map(history),
@@ -290,6 +285,22 @@ impl ControlPlane {
     #[doc(hidden)]
     pub fn reserved(&self, quota: Quota) -> u32 {
         self.quotas.reserved(quota)
+    }
+
+    /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
+    /// the limit.
+    #[doc(hidden)]
+    pub fn endpoint_metrics(&self) -> Vec<(Option<RouteKey>, Counts)> {
+        self.traffic.labeled_counters()
+    }
+
+    pub(in crate::node) fn clocks(&self) -> Clocks<'_> {
+        Clocks::new(self.clock.now(), &self.config.node_id, self.gossip())
+    }
+
+    /// Returns another node, if it is a live member of the cluster.
+    pub(super) fn peer(&self, instance: InstanceId) -> Option<&Peer> {
+        self.cluster.as_ref()?.peers.get(&instance)
     }
 
     /// Returns the revocations of tokens, in the form that the verifier enforces.

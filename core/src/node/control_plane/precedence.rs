@@ -5,6 +5,7 @@ use super::ControlPlane;
 use super::generated_names::GeneratedNames;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::node::api::node_view::{AgentProtection, EffectiveAccess};
 use crate::node::message::{AgentDeclaration, ToWorker};
 use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
 use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX};
@@ -48,42 +49,6 @@ impl Precedence {
         if let Some((agent, _)) = self.tunnels.get_mut(&target) {
             agent.restrictions = restrictions;
         }
-    }
-
-    pub(super) fn agent_restrictions(&self, target: Target) -> u16 {
-        self.tunnels.get(&target).map_or(0, |(agent, _)| agent.restrictions)
-    }
-
-    /// Iterates over the endpoints for which a local agent has stated anything.
-    pub(super) fn declared_keys(&self) -> impl Iterator<Item = &RouteKey> {
-        self.declared_keys.iter()
-    }
-
-    /// Iterates over the endpoints that have a target on standby because it is less protected.
-    pub(super) fn standby_keys(&self) -> impl Iterator<Item = &RouteKey> {
-        self.standby
-            .iter()
-            .filter(|(key, targets)| {
-                targets.keys().any(|target| !self.is_name_in_use(key, *target))
-            })
-            .map(|(key, _)| key)
-    }
-
-    /// Returns whether the agent behind `target` requires credentials.
-    pub(super) fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
-        self.protection(key, target) >= Protection::Password
-    }
-
-    pub(super) fn has_protected_agent(&self, key: &RouteKey, routes: &Routes) -> bool {
-        routes.upstreams(key).iter().any(|upstream| self.is_protected(key, upstream.place))
-    }
-
-    /// Iterates over the endpoints for which this node advertises credentials or a standby.
-    pub(super) fn advertised_keys(&self) -> impl Iterator<Item = &RouteKey> {
-        self.advertised_protection
-            .iter()
-            .filter(|(_, protection)| **protection != Protection::Filtered)
-            .map(|(key, _)| key)
     }
 
     pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
@@ -191,6 +156,33 @@ impl Precedence {
         let shared = agents.len() > 1 || nodes.len() > REPORTED_NODES_MAX;
         let nodes = nodes.into_iter().filter(|_| !shared).collect();
         AccessReport { shared, nodes, ..AccessReport::default() }
+    }
+}
+
+impl AgentProtection for Precedence {
+    fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
+        self.protection(key, target) >= Protection::Password
+    }
+
+    fn agent_restrictions(&self, target: Target) -> u16 {
+        self.tunnels.get(&target).map_or(0, |(agent, _)| agent.restrictions)
+    }
+
+    fn declared_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
+        Box::new(self.declared_keys.iter())
+    }
+
+    fn advertised_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
+        let entries = self.advertised_protection.iter();
+        let entries = entries.filter(|(_, protection)| **protection != Protection::Filtered);
+        Box::new(entries.map(|(key, _)| key))
+    }
+
+    fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
+        let entries = self.standby.iter().filter(|(key, targets)| {
+            targets.keys().any(|target| !self.is_name_in_use(key, *target))
+        });
+        Box::new(entries.map(|(key, _)| key))
     }
 }
 
@@ -368,7 +360,9 @@ impl ControlPlane {
 
     /// Completes `report` for each of the `upstreams`, and sends it if it has changed.
     fn report_access(&mut self, key: &RouteKey, upstreams: &[Target], mut report: AccessReport) {
-        report.restrictions = self.restrictions(key);
+        report.restrictions =
+            EffectiveAccess::new(&self.config, &self.snapshot, &self.routes, &self.precedence)
+                .restrictions(key);
         for &target in upstreams {
             report.standby = self.precedence.is_standby(key, target);
             report.name_in_use = self.precedence.is_name_in_use(key, target);

@@ -118,7 +118,7 @@ impl ControlPlane {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let members = cluster.gossip.members().filter(|member| {
             cluster.is_responsive(member.boot)
-                && super::management::version(member).is_none_or(|it| it >= PUSHES_SINCE)
+                && crate::node::model::version::version(member).is_none_or(|it| it >= PUSHES_SINCE)
         });
         members.map(|member| (member.boot, member.addr)).collect()
     }

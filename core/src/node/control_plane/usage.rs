@@ -49,11 +49,6 @@ impl ControlPlane {
         sum
     }
 
-    /// Returns whether this node has usage that does not fit into the records.
-    pub(in crate::node) const fn is_usage_storage_full(&self) -> bool {
-        self.usage_ledger.is_full()
-    }
-
     pub(super) fn count_traffic(&mut self, now: Instant, batch: Batch) {
         self.usage_ledger.add(now, self.records.unix_time(), &batch, &self.snapshot.registry);
         let history = self.history.as_deref();
@@ -109,7 +104,7 @@ impl ControlPlane {
         let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
         let mut members: Vec<_> = views.map(|view| view.member).collect();
         members.retain(|it| {
-            self.management.as_ref().is_some_and(|own| own.peers.supports_objects(it.boot))
+            self.management.as_ref().is_some_and(|own| own.peers().supports_objects(it.boot))
         });
         members.sort_by_key(|member| member.state != State::Alive);
         let recipients: Vec<_> =

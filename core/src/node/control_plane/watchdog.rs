@@ -47,11 +47,6 @@ impl ControlPlane {
         }
     }
 
-    /// Returns whether writes to storage fail or hang.
-    pub(super) fn is_storage_failing(&self) -> bool {
-        self.records.is_storage_failing() || self.records.is_storage_stalled(self.clock.now())
-    }
-
     /// Returns whether the routing table has been behind the other nodes for too long.
     pub(in crate::node) fn has_outdated_routes(&self) -> bool {
         self.watchdog.lagging_since.is_some_and(|since| since + LAG_MAX <= self.clock.now())

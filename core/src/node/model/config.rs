@@ -22,7 +22,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::{rpc, udp};
 use crate::proxy::error_page::ErrorPage;
 use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
-use crate::routing::{EndpointId, HEADER, PublicUrl};
+use crate::routing::{EndpointId, HEADER, Peers, PublicUrl};
 use ipnet::IpNet;
 
 /// The configuration of a node. Create all state machines of one node from the same value.
@@ -330,6 +330,11 @@ impl NodeConfig {
                 && !self.abort_if_join_fails
         };
         self.may_be_single && (self.seeds.is_empty() || was_single())
+    }
+
+    /// Returns whether the node has no `peers`, and no seeds through which it could find any.
+    pub(in crate::node) fn is_single_server(&self, peers: &Peers) -> bool {
+        self.may_be_single && self.seeds.is_empty() && peers.is_empty()
     }
 
     /// Returns whether workers must admit nobody until the control plane has sent them the rules.

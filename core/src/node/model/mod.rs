@@ -2,6 +2,7 @@
 
 pub(super) mod access;
 pub(crate) mod certificates;
+pub(super) mod clocks;
 pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod counts;
@@ -12,3 +13,4 @@ pub(super) mod roster;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod stored_state;
+pub(super) mod version;

@@ -3,7 +3,7 @@
 use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::node::model::certificates::{Entry, Page, STATES};
 use crate::node::model::status::LISTED_NODES_MAX;
 use serde::Serialize;
@@ -34,7 +34,7 @@ impl ClusterQuery for CertificatesQuery {
         Ok(Self { limit: parameters.take_limit()?, after, name, state })
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Self::Part) {
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Self::Part) {
         for row in node.certificates() {
             if self.after.as_ref().is_none_or(|after| row.name > *after)
                 && self.name.as_ref().is_none_or(|name| row.name == *name)
@@ -52,7 +52,7 @@ impl ClusterQuery for CertificatesQuery {
 
     fn finish(
         &self,
-        _node: &ControlPlane,
+        _node: &NodeView<'_>,
         _cx: &Context<'_>,
         mut part: Self::Part,
     ) -> Result<impl Serialize, QueryError> {

@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
 use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::routing::{AgentState, EndpointId, RouteKey};
 use ipnet::IpNet;
 use serde::Serialize;
@@ -41,7 +41,7 @@ impl ClusterQuery for EndpointQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         (): (),
     ) -> Result<impl Serialize, QueryError> {
@@ -62,7 +62,7 @@ impl ClusterQuery for UnattributedQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         (): (),
     ) -> Result<impl Serialize, QueryError> {
@@ -84,7 +84,7 @@ impl ClusterQuery for OfflineQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         (): (),
     ) -> Result<impl Serialize, QueryError> {
@@ -122,7 +122,7 @@ impl ClusterQuery for AgentsQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         (): (),
     ) -> Result<impl Serialize, QueryError> {
@@ -130,9 +130,9 @@ impl ClusterQuery for AgentsQuery {
     }
 }
 
-fn history<'a>(node: &'a ControlPlane, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
+fn history<'a>(node: &NodeView<'a>, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
     let message = "this node keeps no history, because history.retention is 0";
-    let view = node.history().map(|history| history.view(cx.tenant_filter()));
+    let view = node.history.map(|history| history.view(cx.tenant_filter()));
     view.ok_or_else(|| QueryError::new(Reason::NotImplemented, message))
 }
 

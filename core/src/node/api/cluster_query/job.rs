@@ -8,8 +8,8 @@ use crate::basics::reason::Reason;
 use crate::cluster::api::MissingReason;
 use crate::node::api::admin::Operation;
 use crate::node::api::cluster_query::WorkerView;
+use crate::node::api::node_view::NodeView;
 use crate::node::api::status_query::StatusQuery;
-use crate::node::control_plane::ControlPlane;
 use crate::node::model::status::{self, PREFIX};
 use core::any::Any;
 use core::fmt::Debug;
@@ -94,7 +94,7 @@ impl Job {
         }
     }
 
-    pub(in crate::node) fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
+    pub(in crate::node) fn gather_node(&mut self, node: &NodeView<'_>, cx: &Context<'_>) {
         match self {
             Self::Status(status) => status.gather_node(node, cx),
             Self::Cluster(job) => job.query.gather_node(node, cx),
@@ -156,7 +156,7 @@ pub(in crate::node) trait AnyQuery: Any + Debug + Send + Sync {
     fn queries_workers(&self) -> bool;
     fn fallback(&self, index: usize) -> Option<&'static str>;
     fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>);
-    fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>);
+    fn gather_node(&mut self, node: &NodeView<'_>, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
     fn merge_json(
@@ -168,7 +168,7 @@ pub(in crate::node) trait AnyQuery: Any + Debug + Send + Sync {
     /// Returns the whole result for an operator, or this node's part for another node.
     fn finish(
         self: Box<Self>,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         missing: &MissingNodes,
     ) -> JsonResponse;
@@ -191,7 +191,7 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         self.1 = self.0.gather_worker(worker, cx);
     }
 
-    fn gather_node(&mut self, node: &ControlPlane, cx: &Context<'_>) {
+    fn gather_node(&mut self, node: &NodeView<'_>, cx: &Context<'_>) {
         self.0.gather_node(node, cx, &mut self.1);
     }
 
@@ -223,13 +223,13 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
 
     fn finish(
         self: Box<Self>,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         missing: &MissingNodes,
     ) -> JsonResponse {
         let (query, part) = *self;
         if cx.request.is_from_peer() {
-            let instance = node.gossip().map(|gossip| gossip.me().boot.0);
+            let instance = node.cluster.gossip.map(|gossip| gossip.me().boot.0);
             return response::peer_response(&NodePart {
                 boot: instance,
                 complete: missing.is_empty(),

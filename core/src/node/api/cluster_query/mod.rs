@@ -25,7 +25,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::node::api::admin::Request;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::routing::{RouteKey, TenantFilter};
 use core::fmt::Debug;
 use serde::Serialize;
@@ -55,7 +55,7 @@ pub(in crate::node) trait ClusterQuery:
     }
 
     /// Completes one node's part. `part` holds the merged parts of the node's workers.
-    fn gather_node(&self, _node: &ControlPlane, _cx: &Context<'_>, _part: &mut Self::Part) {}
+    fn gather_node(&self, _node: &NodeView<'_>, _cx: &Context<'_>, _part: &mut Self::Part) {}
 
     /// Converts an older node's response to one of the [`FALLBACKS`](Self::FALLBACKS).
     fn read_fallback(_query: &str, _json: &[u8]) -> Option<response::NodePart<Self::Part>> {
@@ -69,7 +69,7 @@ pub(in crate::node) trait ClusterQuery:
     /// Turns the merged parts into the fields of the response, on the node that received the query.
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         part: Self::Part,
     ) -> Result<impl Serialize, QueryError>;

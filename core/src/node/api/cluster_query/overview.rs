@@ -4,7 +4,7 @@ use super::{ClusterQuery, Context, Parameters, QueryError};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
 use crate::node::api::cluster_query::WorkerView;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::node::model::status::Paging;
 use crate::node::model::status::entries::NodeEntry;
 use serde::{Deserialize, Serialize};
@@ -93,7 +93,7 @@ impl ClusterQuery for Overview {
         BTreeMap::from([(cx.node_name.into(), health)])
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Self::Part) {
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Self::Part) {
         node.report_health(part.entry(cx.node_name.into()).or_default());
     }
 
@@ -115,7 +115,7 @@ impl ClusterQuery for Overview {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         _cx: &Context<'_>,
         mut part: Self::Part,
     ) -> Result<impl Serialize, QueryError> {
@@ -133,8 +133,8 @@ impl ClusterQuery for Overview {
             endpoints: member.endpoints,
         };
         Ok(Fields {
-            cluster: node.gossip().map(crate::cluster::gossip::Machine::cluster),
-            endpoints: node.routes().len(),
+            cluster: node.cluster.gossip.map(crate::cluster::gossip::Machine::cluster),
+            endpoints: node.routes.len(),
             total,
             nodes: members.into_iter().take(self.limit).map(row).collect(),
         })

@@ -31,7 +31,7 @@ use crate::routing;
 pub(in crate::node) struct Management {
     index: Index,
     domain_checker: Checker,
-    pub(in crate::node) peers: Peers,
+    peers: Peers,
     /// What gossip advertises, once it does.
     advertised_support: Option<ObjectSupport>,
     has_objects: bool,
@@ -251,6 +251,15 @@ impl Management {
         self.index.set_plain_name_user(name, tenant);
     }
 
+    /// Records whether another node enforces managed objects.
+    pub(in crate::node) fn set_peer_support(
+        &mut self,
+        node: InstanceId,
+        support: Option<ObjectSupport>,
+    ) {
+        self.peers.update(node, support);
+    }
+
     /// Returns the next DNS lookup that is due, in a cluster with this number of other nodes.
     pub(in crate::node) fn poll_lookup(
         &mut self,
@@ -322,6 +331,10 @@ impl Management {
             .into_iter()
             .chain(self.domain_checker.deadline())
             .min()
+    }
+
+    pub(in crate::node) const fn peers(&self) -> &Peers {
+        &self.peers
     }
 
     pub(in crate::node) const fn index(&self) -> &Index {

@@ -7,8 +7,8 @@ use crate::access::endpoints::rule::Inheritance;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::node::api::cluster_query::Context;
+use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::AgentAccess;
-use crate::node::control_plane::ControlPlane;
 use crate::node::model::config::SecurityLevel;
 use crate::protocols::protection::Restriction;
 use crate::routing::{Protocol, RouteKey};
@@ -26,12 +26,22 @@ pub(super) struct Replicas {
 }
 
 impl Replicas {
-    pub(super) fn gather(node: &ControlPlane, cx: &Context<'_>) -> Self {
+    pub(super) fn gather(node: &NodeView<'_>, cx: &Context<'_>) -> Self {
         let is_wanted = |key: &RouteKey| cx.tenant_filter().includes(&key.id);
         let encode = |key: &RouteKey| is_wanted(key).then(|| String::from(key.encode().as_str()));
         Self {
-            open: node.endpoints_with_open_replica().filter_map(encode).take(KEYS_MAX).collect(),
-            standby: node.endpoints_with_open_standby().filter_map(encode).take(KEYS_MAX).collect(),
+            open: node
+                .access()
+                .endpoints_with_open_replica()
+                .filter_map(encode)
+                .take(KEYS_MAX)
+                .collect(),
+            standby: node
+                .access()
+                .endpoints_with_open_standby()
+                .filter_map(encode)
+                .take(KEYS_MAX)
+                .collect(),
             agents: AgentAccess::gather(node, is_wanted),
         }
     }
@@ -46,7 +56,7 @@ impl Replicas {
 }
 
 /// Adds the endpoints whose protection depends on the agent that a client happens to reach.
-pub(super) fn check_replicas(list: &mut List, node: &ControlPlane, replicas: &Replicas) {
+pub(super) fn check_replicas(list: &mut List, node: &NodeView<'_>, replicas: &Replicas) {
     use Restriction::{Denylist, Networks, PublicPaths, Requests};
     let message = "one agent requires credentials, but another serves the endpoint without them";
     let problem = Problem::error("access_differs", message).with_hint(REPLICA_HINT);
@@ -63,24 +73,26 @@ pub(super) fn check_replicas(list: &mut List, node: &ControlPlane, replicas: &Re
 }
 
 /// Adds the online endpoints to which nobody can connect.
-pub(super) fn check_blocked_endpoints(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
+pub(super) fn check_blocked_endpoints(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
     let message = "nobody can connect, because the server's rules reject every client";
     let problem = Problem::warning("blocked", message).with_hint(BLOCKED_HINT);
-    let online = node.routes().entries().map(|(key, _)| key);
+    let online = node.routes.entries().map(|(key, _)| key);
     // The problem `file_not_loaded` has the cause and the remedy, but tenants do not see it.
     let lacks_file = cx.tenant_filter().is_all() && node.file_status.unloaded_files > 0;
     let is_explained = |key: &RouteKey| {
-        lacks_file && node.snapshot().rules.of(&key.id).is_some_and(|rule| rule.admits_nobody())
+        lacks_file && node.snapshot.rules.of(&key.id).is_some_and(|rule| rule.admits_nobody())
     };
     let blocked = online.filter(|key| {
-        cx.tenant_filter().includes(&key.id) && node.is_blocked_by_rules(key) && !is_explained(key)
+        cx.tenant_filter().includes(&key.id)
+            && node.access().is_blocked_by_rules(key)
+            && !is_explained(key)
     });
     add_endpoints(list, &problem, blocked.cloned());
 }
 
 /// Adds the managed rules that do not protect what they appear to.
-pub(super) fn check_rules(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
-    let snapshot = node.snapshot();
+pub(super) fn check_rules(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
+    let snapshot = node.snapshot;
     for (key, rule) in snapshot.registry.rules.iter() {
         let name = key.trim_end_matches('*').parse();
         if !name.is_ok_and(|name| cx.tenant_filter().includes(&name)) {
@@ -115,11 +127,11 @@ pub(super) fn check_rules(list: &mut List, node: &ControlPlane, cx: &Context<'_>
 /// Returns whether a rule's endpoint is left without credentials. An endpoint that is online only
 /// for TCP needs its exception, because `pico forward` cannot send a password. While the endpoint
 /// is offline, a rule without restrictions is taken for such an exception.
-fn is_open(node: &ControlPlane, rule: &Rule) -> bool {
+fn is_open(node: &NodeView<'_>, rule: &Rule) -> bool {
     let Ok(id) = rule.endpoint.as_str().parse() else { return false };
-    let snapshot = node.snapshot();
+    let snapshot = node.snapshot;
     let keys = RouteKey::for_all_protocols(&id);
-    let mut online = keys.iter().filter(|key| !node.routes().upstreams(key).is_empty()).peekable();
+    let mut online = keys.iter().filter(|key| !node.routes.upstreams(key).is_empty()).peekable();
     let is_tcp_only = if online.peek().is_some() {
         online.all(|key| key.protocol == Protocol::Tcp)
     } else {
@@ -131,8 +143,8 @@ fn is_open(node: &ControlPlane, rule: &Rule) -> bool {
 }
 
 /// Adds the live nodes that predate protections on which this node's users may rely.
-pub(super) fn check_older_nodes(list: &mut List, node: &ControlPlane) {
-    let names: Vec<_> = node.nodes_older_than(INHERIT_SINCE).collect();
+pub(super) fn check_older_nodes(list: &mut List, node: &NodeView<'_>) {
+    let names: Vec<_> = node.cluster.nodes_older_than(INHERIT_SINCE).collect();
     if names.is_empty() {
         return;
     }
@@ -144,7 +156,7 @@ pub(super) fn check_older_nodes(list: &mut List, node: &ControlPlane) {
         let affected = names.iter().map(|name| AffectedResource::new("node", name));
         list.add_all(problem, names.len(), affected);
     };
-    let snapshot = node.snapshot();
+    let snapshot = node.snapshot;
     let mut rules =
         snapshot.registry.rules.iter().map(|(_, rule)| rule).chain(snapshot.rules.file());
     if rules.any(|rule| rule.inheritance == Inheritance::Stated) {

@@ -8,7 +8,7 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::cluster_query::Context;
 use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::management::summarize;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::node::model::roster::{Absence, Takeover};
 use serde::{Deserialize, Serialize};
 
@@ -49,27 +49,27 @@ impl Conditions {
     /// Completes the merged conditions of a node's workers.
     pub(super) fn gather_node(
         &mut self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         limits: &RecentHits,
     ) {
         let own = self.0.entry(cx.node_name.into()).or_default();
-        own.has_stuck_worker = node.is_ready() && own.responding_workers < node.worker_count();
-        let roster = node.roster();
+        own.has_stuck_worker = node.is_ready() && own.responding_workers < node.config.workers;
+        let roster = &node.cluster.roster;
         let unreachable = roster.silent(cx.now).filter(|it| it.absence == Absence::Unreachable);
         // Without file descriptors, connections fail although the other nodes are reachable.
         if !limits.includes(ResourceLimit::Descriptors) {
             own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
-            own.rejecting_nodes = node.nodes_rejecting_handshakes();
+            own.rejecting_nodes.clone_from(&node.cluster.rejecting_nodes);
         }
         // The problems `not_joined` and `rules_missing` name the silent seeds too.
-        if !roster.is_isolated && node.missing_rules_warning().is_none() {
+        if !roster.is_isolated && node.cluster.missing_rules_warning.is_none() {
             let seeds = roster.missing.iter().filter(|it| it.absence == Absence::SilentSeed);
             own.silent_seeds = seeds.map(|it| it.name.clone()).collect();
             own.takeovers.clone_from(&roster.takeovers);
         }
-        own.has_outdated_routes = node.has_outdated_routes();
-        own.is_near_revocation_limit = node.is_near_revocation_limit();
+        own.has_outdated_routes = node.has_outdated_routes;
+        own.is_near_revocation_limit = node.is_near_revocation_limit;
     }
 
     /// Adds the part of a worker or of another node, either of which reports on only one node.

@@ -5,18 +5,18 @@ use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::gossip::NodeId;
 use crate::node::api::cluster_query::Context;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::routing::TenantFilter;
 
 /// Adds the nodes that the history shows in a crash loop.
-pub(super) fn check_crashes(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
-    let Some(history) = node.history() else { return };
+pub(super) fn check_crashes(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
+    let Some(history) = node.history else { return };
     let history = history.view(TenantFilter::ALL);
     let mut ages_by_node: BTreeMap<&str, Vec<Duration>> = BTreeMap::new();
     for (name, age) in history.crashed_nodes(cx.now, WINDOW) {
         ages_by_node.entry(current_name(node, cx, name)).or_default().push(age);
     }
-    let roster = node.roster();
+    let roster = &node.cluster.roster;
     for (name, ages) in ages_by_node {
         // A node that has not restarted yet may only be suspended.
         let is_missing = roster.missing.iter().any(|missing| missing.name == name);
@@ -32,12 +32,12 @@ pub(super) fn check_crashes(list: &mut List, node: &ControlPlane, cx: &Context<'
 
 /// Returns the name of the latest run of the node that had `name`. By default, each run has a random
 /// name, and only the address stays the same.
-fn current_name<'a>(node: &'a ControlPlane, cx: &Context<'a>, name: &'a str) -> &'a str {
+fn current_name<'a>(node: &NodeView<'a>, cx: &Context<'a>, name: &'a str) -> &'a str {
     let id = NodeId::parse(name.as_bytes()).ok();
     let Some((gossip, crashed)) =
-        node.gossip().and_then(|gossip| Some((gossip, gossip.last_of(id.as_ref()?)?)))
+        node.cluster.gossip.and_then(|gossip| Some((gossip, gossip.last_of(id.as_ref()?)?)))
     else {
-        return if node.is_single_server() { cx.node_name } else { name };
+        return if node.config.is_single_server(node.cluster.peers) { cx.node_name } else { name };
     };
     let runs = gossip.members().chain([gossip.me()]).filter(|run| run.addr == crashed.addr);
     runs.max_by_key(|run| (run.state.is_live(), run.generation)).map_or(name, |run| run.id.as_str())

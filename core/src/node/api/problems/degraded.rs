@@ -5,8 +5,8 @@ use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::history::view::AgentFilter;
 use crate::node::api::cluster_query::Context;
+use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::TrafficPart;
-use crate::node::control_plane::ControlPlane;
 use crate::proxy::traffic::State;
 use crate::routing::RouteKey;
 use serde::{Deserialize, Serialize};
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 pub(super) struct DegradedEndpoints(BTreeMap<String, BTreeSet<String>>);
 
 impl DegradedEndpoints {
-    pub(super) fn gather(node: &ControlPlane, cx: &Context<'_>) -> Self {
-        let history = node.history().map(|history| history.view(cx.tenant_filter()));
+    pub(super) fn gather(node: &NodeView<'_>, cx: &Context<'_>) -> Self {
+        let history = node.history.map(|history| history.view(cx.tenant_filter()));
         let mut found = Self::default();
-        let online = node.routes().entries().map(|(key, _)| key);
+        let online = node.routes.entries().map(|(key, _)| key);
         for key in online.filter(|key| cx.tenant_filter().includes(&key.id)) {
-            let failed = node.failed_replicas(key);
+            let failed = node.health.failed_replicas(node.now, node.routes, key);
             if !failed.is_empty() {
                 let name = |target| history.as_ref()?.agent_name(&key.id, target);
                 found.insert(key.encode().as_str().into(), failed.into_iter().filter_map(name));
@@ -39,7 +39,7 @@ impl DegradedEndpoints {
     pub(super) fn check(
         &self,
         list: &mut List,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         traffic: &TrafficPart,
     ) {
@@ -77,8 +77,8 @@ impl DegradedEndpoints {
 
 /// Returns whether all tunnels of an endpoint lead to one agent. They then share one service, so an
 /// ejected tunnel is not a lost replica.
-fn has_single_agent(node: &ControlPlane, cx: &Context<'_>, key: &RouteKey) -> bool {
-    let Some(history) = node.history() else { return false };
+fn has_single_agent(node: &NodeView<'_>, cx: &Context<'_>, key: &RouteKey) -> bool {
+    let Some(history) = node.history else { return false };
     let filter = AgentFilter { endpoint: Some(key.id.clone()), ..AgentFilter::default() };
     history.view(cx.tenant_filter()).agents(cx.now, &filter, 0).page.total == 1
 }

@@ -3,7 +3,8 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::management::PORTS_MIN_VERSION;
+use crate::node::api::node_view::NodeView;
 
 /// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
 /// only other nodes may receive them.
@@ -47,15 +48,16 @@ fn check_digests(
 }
 
 /// Adds the live nodes that do not enforce this node's managed objects.
-pub(super) fn check_object_support(list: &mut List, node: &ControlPlane) {
-    let registry = &node.snapshot().registry;
+pub(super) fn check_object_support(list: &mut List, node: &NodeView<'_>) {
+    let registry = &node.snapshot.registry;
     let problem = Problem::error(
         "objects_not_enforced",
         "the node predates public ports and wildcard domains",
     )
     .with_hint("upgrade the node to 0.1.4 or later");
     for name in node
-        .nodes_without_port_support()
+        .cluster
+        .nodes_older_than(PORTS_MIN_VERSION)
         .filter(|_| registry.ports.len() + registry.wildcards.len() > 0)
     {
         list.add(problem.clone(), AffectedResource::new("node", name));

@@ -5,8 +5,8 @@ use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::history::view::LostEndpoint;
 use crate::node::api::cluster_query::Context;
+use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::TrafficPart;
-use crate::node::control_plane::ControlPlane;
 use crate::proxy::traffic::{Diagnosis, State};
 use crate::routing::RouteKey;
 
@@ -20,11 +20,11 @@ struct Group {
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
 pub(super) fn check_endpoints(
     list: &mut List,
-    node: &ControlPlane,
+    node: &NodeView<'_>,
     cx: &Context<'_>,
     traffic: &TrafficPart,
 ) -> usize {
-    let history = node.history().map(|history| history.view(cx.tenant_filter()));
+    let history = node.history.map(|history| history.view(cx.tenant_filter()));
     let mut losses =
         history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_WINDOW)).unwrap_or_default();
     // The number of failed requests of each lost endpoint.

@@ -25,8 +25,8 @@ use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::cluster_query::overview::{Health, Overview};
 use crate::node::api::cluster_query::response::NodePart;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic;
-use crate::node::control_plane::ControlPlane;
 use crate::node::model::status::Paging;
 use list::List;
 use nodes::FailedRenewal;
@@ -85,7 +85,7 @@ impl ClusterQuery for Problems {
         Part { health, old_keys, limits, conditions, ..Part::default() }
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Part) {
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Part) {
         part.traffic = traffic::TrafficPart::worst_endpoints(node, cx);
         part.replicas = access::Replicas::gather(node, cx);
         part.degraded = degraded::DegradedEndpoints::gather(node, cx);
@@ -94,10 +94,11 @@ impl ClusterQuery for Problems {
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
         part.conditions.gather_node(node, cx, &part.limits);
-        part.usage_full.extend(node.is_usage_storage_full().then(|| cx.node_name.into()));
-        part.rules_missing
-            .extend(node.missing_rules_warning().map(|why| (cx.node_name.into(), why)));
-        if node.snapshot().file_rules.has_empty_denylist() {
+        part.usage_full.extend(node.is_usage_storage_full.then(|| cx.node_name.into()));
+        part.rules_missing.extend(
+            node.cluster.missing_rules_warning.clone().map(|why| (cx.node_name.into(), why)),
+        );
+        if node.snapshot.file_rules.has_empty_denylist() {
             part.empty_denylists.insert(cx.node_name.into());
         }
         part.renewals =
@@ -134,7 +135,7 @@ impl ClusterQuery for Problems {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         part: Part,
     ) -> Result<impl Serialize, QueryError> {
@@ -149,7 +150,7 @@ impl Problems {
     /// Turns the merged parts into the list.
     pub(in crate::node) fn list(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         part: &Part,
     ) -> api::Problems {
@@ -182,7 +183,7 @@ impl Problems {
     fn add_endpoint_and_agent_problems(
         &self,
         mut list: List,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         part: &Part,
     ) -> api::Problems {
@@ -192,7 +193,7 @@ impl Problems {
         access::check_replicas(&mut list, node, &part.replicas);
         access::check_blocked_endpoints(&mut list, node, cx);
         access::check_rules(&mut list, node, cx);
-        if let Some(history) = &node.history().map(|history| history.view(cx.tenant_filter())) {
+        if let Some(history) = &node.history.map(|history| history.view(cx.tenant_filter())) {
             agents::check_refused_connections(&mut list, history, cx.now);
             agents::check_connected_agents(&mut list, history, cx.now, self.limit);
         }

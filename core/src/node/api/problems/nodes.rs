@@ -7,7 +7,7 @@ use crate::basics::varint::to_u64;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::node::api::cluster_query::Context;
 use crate::node::api::cluster_query::overview::{Certificate, Health};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::node::model::certificates::Row;
 use crate::node::model::roster::Absence;
 use serde::{Deserialize, Serialize};
@@ -29,8 +29,8 @@ impl FailedRenewal {
 }
 
 /// Adds the missing nodes and the skewed clocks that this node observes.
-pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Context<'_>) {
-    let roster = node.roster();
+pub(super) fn check_membership(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
+    let roster = &node.cluster.roster;
     for missing in &roster.missing {
         let problem = match missing.absence {
             Absence::Dead => {
@@ -48,7 +48,7 @@ pub(super) fn check_membership(list: &mut List, node: &ControlPlane, cx: &Contex
         let time_ms = age.map(|age| cx.request.received_at.saturating_sub(age) * 1_000);
         list.add(problem.with_time(time_ms), AffectedResource::new("node", &missing.name));
     }
-    for skew in node.clocks().skews() {
+    for skew in node.cluster.clocks().skews() {
         let problem = Problem::warning("clock_skew", skew.describe())
             .error_if(skew.seconds.unsigned_abs() > crate::access::auth::index::CLOCK_SKEW)
             .with_hint("synchronize the clocks with NTP, because tokens depend on the time");

@@ -4,10 +4,10 @@ use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::management::port::format_ranges;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 
 /// Adds the nodes that cannot listen on a port, and the ports that a partition has closed.
-pub(super) fn check_ports(list: &mut List, node: &ControlPlane, unix: u64) {
+pub(super) fn check_ports(list: &mut List, node: &NodeView<'_>, unix: u64) {
     for (name, cause, numbers) in node.unavailable_ports() {
         let numbers = format_ranges(numbers.iter().copied());
         let message =

@@ -2,10 +2,10 @@
 
 use super::list::List;
 use crate::cluster::api::problems::{AffectedResource, Problem};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 
 /// Adds the tenants that share the plain names. A partition can cause that at any security level.
-pub(super) fn check_plain_names(list: &mut List, node: &ControlPlane, unix: u64) {
+pub(super) fn check_plain_names(list: &mut List, node: &NodeView<'_>, unix: u64) {
     let holders = node.plain_name_holders(unix);
     if holders.len() > 1 {
         let message = "several tenants have the plain names, and can take each other's endpoints";

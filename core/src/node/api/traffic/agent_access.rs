@@ -2,7 +2,7 @@
 
 use super::part::{MERGED_MAX, part_endpoint_limit};
 use crate::basics::prelude::*;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::protocols::protection::Restriction;
 use crate::routing::{RouteKey, Target};
 use serde::{Deserialize, Serialize};
@@ -44,12 +44,14 @@ pub(in crate::node) struct AgentAccess {
 
 impl AgentAccess {
     pub(in crate::node) fn gather(
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         is_wanted: impl Fn(&RouteKey) -> bool,
     ) -> Self {
         let instance = node.config.instance_id.0;
         let mut access = Self::default();
-        for (key, agents) in node.local_agent_restrictions().filter(|(key, _)| is_wanted(key)) {
+        for (key, agents) in
+            node.access().local_agent_restrictions().filter(|(key, _)| is_wanted(key))
+        {
             if access.endpoints.len() >= part_endpoint_limit(node) {
                 return access;
             }
@@ -71,7 +73,7 @@ impl AgentAccess {
     }
 
     /// Returns the restrictions of an endpoint's agents. Unknown agents count as unrestricted.
-    pub(super) fn of(&self, node: &ControlPlane, key: &RouteKey) -> AgentRestrictions {
+    pub(super) fn of(&self, node: &NodeView<'_>, key: &RouteKey) -> AgentRestrictions {
         let agents = self.by_upstream(node, key).map(Option::unwrap_or_default);
         agents.reduce(AgentRestrictions::merge).unwrap_or_default()
     }
@@ -79,7 +81,7 @@ impl AgentAccess {
     /// Iterates over the endpoints whose known agents differ in one of the `kinds` of restriction.
     pub(in crate::node) fn differing(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         kinds: &[Restriction],
     ) -> impl Iterator<Item = RouteKey> {
         self.endpoints.keys().filter_map(move |encoded| {
@@ -92,11 +94,11 @@ impl AgentAccess {
     /// Yields `None` for an upstream whose node has not reported its agents.
     fn by_upstream(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         key: &RouteKey,
     ) -> impl Iterator<Item = Option<AgentRestrictions>> {
         let reports = self.endpoints.get(key.encode().as_str());
-        node.routes().upstreams(key).iter().map(move |upstream| {
+        node.routes.upstreams(key).iter().map(move |upstream| {
             let instance = match upstream.place {
                 Target::Node(instance) => instance.0,
                 Target::Tunnel { .. } => node.config.instance_id.0,

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::traffic as api;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::STEPS;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use serde::Serialize;
@@ -49,7 +49,7 @@ impl ClusterQuery for DetailQuery {
 
     fn gather_node(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         Parts(first, second, third): &mut Parts,
     ) {
@@ -61,7 +61,7 @@ impl ClusterQuery for DetailQuery {
         {
             part.add_node_details(node, |other| other == key);
             part.include_endpoint(node, cx, self.window_steps, key);
-            part.series = node.traffic().series(key, cx.now);
+            part.series = node.traffic.series(key, cx.now);
         }
     }
 
@@ -73,14 +73,14 @@ impl ClusterQuery for DetailQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         all: Parts,
     ) -> Result<impl Serialize, QueryError> {
         cx.require_endpoint(&self.key)?;
         let mut choices =
             [&self.key].into_iter().chain(&self.fallback_keys).zip([&all.0, &all.1, &all.2]);
-        let online = choices.clone().find(|(key, _)| !node.routes().upstreams(key).is_empty());
+        let online = choices.clone().find(|(key, _)| !node.routes.upstreams(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
         let Some((key, part)) = found else {
             let (name, minutes) =

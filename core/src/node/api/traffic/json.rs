@@ -4,13 +4,13 @@ use super::part::{TrafficPart, count_upstreams, endpoint_state};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
 use crate::node::api::cluster_query::Context;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts, State};
 use crate::routing::RouteKey;
 
 /// Builds the objects of one response.
 pub(super) struct Writer<'a> {
-    node: &'a ControlPlane,
+    node: &'a NodeView<'a>,
     part: &'a TrafficPart,
     /// The number of complete steps in the window.
     window_steps: u64,
@@ -21,7 +21,7 @@ pub(super) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(
-        node: &'a ControlPlane,
+        node: &'a NodeView<'a>,
         cx: &Context<'_>,
         window: u64,
         part: &'a TrafficPart,
@@ -30,7 +30,7 @@ impl<'a> Writer<'a> {
             node,
             part,
             window_steps: window,
-            step_elapsed: node.traffic().elapsed_in_step(cx.now),
+            step_elapsed: node.traffic.elapsed_in_step(cx.now),
             unix_time: cx.request.received_at,
         }
     }
@@ -40,7 +40,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn row(&self, endpoint: &RouteKey) -> Row {
-        let (routes, none) = (self.node.routes(), Activity::default());
+        let (routes, none) = (self.node.routes, Activity::default());
         let activity = self.part.endpoints.get(endpoint.encode().as_str()).unwrap_or(&none);
         let (upstreams, available) = count_upstreams(routes, endpoint, routes.upstreams(endpoint));
         let (listed, _) = self.node.endpoint_row(endpoint);
@@ -53,7 +53,7 @@ impl<'a> Writer<'a> {
             protocol: endpoint.protocol.name().into(),
             urls: self.node.public_urls(endpoint),
             access: (upstreams > 0)
-                .then(|| self.node.describe_access(endpoint, is_partly_open, agents)),
+                .then(|| self.node.access().describe(endpoint, is_partly_open, agents)),
             upstreams,
             unavailable: upstreams - available,
             nodes: listed.nodes,

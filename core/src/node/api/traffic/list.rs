@@ -6,7 +6,7 @@ use super::{compare_by_name, parse_choice, parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::{SortKey, State};
 use crate::routing::RouteKey;
 use core::cmp::Ordering;
@@ -70,7 +70,7 @@ impl ClusterQuery for ListQuery {
         })
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut TrafficPart) {
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
         part.add_node_details(node, |it| {
             cx.tenant_filter().includes(&it.id) && matches_search(it, &self.search)
         });
@@ -81,11 +81,18 @@ impl ClusterQuery for ListQuery {
         };
         let mut candidates = part.candidates(node, cx, (self.window_steps, &self.search), rank);
         if !(part.truncated && self.ignores_traffic()) {
-            let at = (node, cx, self.window_steps);
-            return part.include_top(at, &mut candidates, part_endpoint_limit(node), ascending);
+            let count = part_endpoint_limit(node);
+            return part.include_top(
+                node,
+                cx,
+                self.window_steps,
+                &mut candidates,
+                count,
+                ascending,
+            );
         }
         // All nodes have nearly the same routes, so each can tell which endpoints are on the page.
-        let all = node.routes().entries().map(|(endpoint, _)| endpoint);
+        let all = node.routes.entries().map(|(endpoint, _)| endpoint);
         let mut all: Vec<_> = all
             .filter(|key| cx.tenant_filter().includes(&key.id) && matches_search(key, &self.search))
             .collect();
@@ -103,7 +110,7 @@ impl ClusterQuery for ListQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {
@@ -117,7 +124,7 @@ impl ClusterQuery for ListQuery {
         };
         let is_wanted =
             |one: &RankedEndpoint<'_>| self.states.is_none_or(|all| all.contains(&one.state));
-        let all = ranking.endpoints(node.routes(), cx.tenant_filter(), &self.search);
+        let all = ranking.endpoints(node.routes, cx.tenant_filter(), &self.search);
         let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
         let total = all.len();
         let listed =

@@ -4,7 +4,7 @@ use super::{AgentAccess, WINDOW_DEFAULT_SECONDS, compare_by_name, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::node::api::cluster_query::Context;
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use core::cmp::Ordering;
@@ -55,12 +55,13 @@ impl TrafficPart {
     /// Adds what a node contributes to the rows of endpoints apart from its traffic.
     pub(super) fn add_node_details(
         &mut self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         is_wanted: impl Fn(&RouteKey) -> bool,
     ) {
-        self.slow = node.slow_request_threshold;
+        self.slow = node.config.slow_request;
         self.agents = AgentAccess::gather(node, &is_wanted);
         let keys = node
+            .access()
             .partly_protected_endpoints()
             .filter(|key| is_wanted(key))
             .take(part_endpoint_limit(node));
@@ -68,16 +69,18 @@ impl TrafficPart {
     }
 
     /// Returns a node's recent traffic for the endpoints that are most likely to have a problem.
-    pub(in crate::node) fn worst_endpoints(node: &ControlPlane, cx: &Context<'_>) -> Self {
+    pub(in crate::node) fn worst_endpoints(node: &NodeView<'_>, cx: &Context<'_>) -> Self {
         let window = WINDOW_DEFAULT_SECONDS / STEP_SECONDS;
-        let mut part = Self { slow: node.slow_request_threshold, ..Self::default() };
+        let mut part = Self { slow: node.config.slow_request, ..Self::default() };
         let all = part.candidates(node, cx, (window, ""), SortKey::State).into_iter();
         // Requests for endpoints that have shut down must not displace those for online endpoints.
         let (offline, online): (Vec<_>, Vec<_>) =
-            all.partition(|(_, key)| node.routes().upstreams(key).is_empty());
+            all.partition(|(_, key)| node.routes.upstreams(key).is_empty());
         for mut candidates in [online, offline] {
             part.include_top(
-                (node, cx, window),
+                node,
+                cx,
+                window,
                 &mut candidates,
                 part_endpoint_limit(node) / 2,
                 false,
@@ -89,13 +92,13 @@ impl TrafficPart {
     /// Calls `report` with the routing key of each endpoint that is offline or needs attention.
     pub(in crate::node) fn diagnose(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         mut report: impl FnMut(&RouteKey, State, &Activity, Diagnosis),
     ) {
         let ranking = Ranking::new(self, node);
         let none = Activity::default();
-        let all = ranking.endpoints(node.routes(), cx.tenant_filter(), "");
+        let all = ranking.endpoints(node.routes, cx.tenant_filter(), "");
         for one in all.filter(|one| one.state > State::Ok || one.state == State::Stopped) {
             let activity = self.endpoints.get(one.endpoint.encode().as_str()).unwrap_or(&none);
             if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
@@ -107,19 +110,17 @@ impl TrafficPart {
     /// Adds a node's traffic for one endpoint, if it has any.
     pub(super) fn include_endpoint(
         &mut self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         window: u64,
         key: &RouteKey,
     ) {
         let encoded = key.encode();
         if !self.endpoints.contains_key(encoded.as_str()) {
-            let mut activity = node.traffic().activity(key, cx.now, window);
+            let mut activity = node.traffic.activity(key, cx.now, window);
             activity.is_cut_off = node.is_cut_off_from(key);
             // Failures from before the agent left do not show that clients still need the endpoint.
-            if node.routes().upstreams(key).is_empty()
-                && node.traffic().is_unused_since_offline(key)
-            {
+            if node.routes.upstreams(key).is_empty() && node.traffic.is_unused_since_offline(key) {
                 activity.ignore_missing_upstream();
             }
             if !activity.is_empty() {
@@ -131,12 +132,12 @@ impl TrafficPart {
     /// Returns a node's active endpoints whose ID contains `search`, with estimates of their `rank`.
     pub(super) fn candidates<'a>(
         &mut self,
-        node: &'a ControlPlane,
+        node: &NodeView<'a>,
         cx: &Context<'_>,
         (window, search): (u64, &str),
         rank: SortKey,
     ) -> Vec<(u64, &'a RouteKey)> {
-        let active = node.traffic().active_endpoints(cx.tenant_filter(), cx.now, window, rank);
+        let active = node.traffic.active_endpoints(cx.tenant_filter(), cx.now, window, rank);
         let found: Vec<_> = active.filter(|(_, key)| matches_search(key, search)).collect();
         self.active = to_u64(found.len());
         self.truncated = found.len() > part_endpoint_limit(node);
@@ -146,7 +147,9 @@ impl TrafficPart {
     /// Adds the `count` candidates with the highest estimates, or the lowest if `ascending`.
     pub(super) fn include_top(
         &mut self,
-        (node, cx, window): (&ControlPlane, &Context<'_>, u64),
+        node: &NodeView<'_>,
+        cx: &Context<'_>,
+        window: u64,
         candidates: &mut [(u64, &RouteKey)],
         count: usize,
         ascending: bool,
@@ -184,7 +187,7 @@ impl TrafficPart {
 }
 
 impl Ranking {
-    pub(super) fn new(part: &TrafficPart, node: &ControlPlane) -> Self {
+    pub(super) fn new(part: &TrafficPart, node: &NodeView<'_>) -> Self {
         let values = |(endpoint, activity): (&String, &Activity)| {
             let endpoint: RouteKey = endpoint.parse().ok()?;
             let counts = activity.counts.counts();
@@ -252,11 +255,11 @@ impl RankedEndpoint<'_> {
 }
 
 /// Returns the state of an endpoint, from its traffic, its routes and its history.
-pub(super) fn endpoint_state(node: &ControlPlane, key: &RouteKey, activity: &Activity) -> State {
-    let routes = node.routes();
+pub(super) fn endpoint_state(node: &NodeView<'_>, key: &RouteKey, activity: &Activity) -> State {
+    let routes = node.routes;
     let (upstreams, available) = count_upstreams(routes, key, routes.upstreams(key));
     let has_stopped_cleanly =
-        || node.history().is_some_and(|it| it.view(TenantFilter::ALL).has_stopped_cleanly(&key.id));
+        || node.history.is_some_and(|it| it.view(TenantFilter::ALL).has_stopped_cleanly(&key.id));
     if upstreams == 0 && has_stopped_cleanly() {
         State::Stopped
     } else {
@@ -273,8 +276,8 @@ pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream])
 
 /// Returns the maximum number of endpoints in a node's part. It limits the time that the merging
 /// node spends, however many endpoints and nodes there are.
-pub(super) fn part_endpoint_limit(node: &ControlPlane) -> usize {
-    to_usize((to_u64(MERGED_MAX) / node.cluster_size()).clamp(200, 2_000))
+pub(super) fn part_endpoint_limit(node: &NodeView<'_>) -> usize {
+    to_usize((to_u64(MERGED_MAX) / node.cluster.size()).clamp(200, 2_000))
 }
 
 /// Returns whether the ID of the endpoint with this routing key contains `search`.

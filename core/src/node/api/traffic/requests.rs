@@ -8,7 +8,7 @@ use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::interface::log_event::split_refusal;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::node::model::roster::Absence;
 use crate::proxy::traffic::{Attempt, Cause, Diagnosis, Trace};
 use crate::routing::{EndpointId, Protocol, Target, TenantFilter};
@@ -35,7 +35,7 @@ impl ClusterQuery for FailuresQuery {
         Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Requests) {
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Requests) {
         let wanted = self.endpoint.as_ref();
         *part = Requests::newest(node, cx, self.limit, |trace| {
             wanted.is_none() || trace.endpoint.as_ref().map(|key| &key.id) == wanted
@@ -48,7 +48,7 @@ impl ClusterQuery for FailuresQuery {
 
     fn finish(
         &self,
-        _: &ControlPlane,
+        _: &NodeView<'_>,
         _: &Context<'_>,
         part: Requests,
     ) -> Result<impl Serialize, QueryError> {
@@ -69,7 +69,7 @@ impl ClusterQuery for RequestTraceQuery {
         Ok(Self { id: rest.into() })
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut Requests) {
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Requests) {
         *part = Requests::newest(node, cx, SAME_ID_MAX, |trace| trace.id == self.id);
     }
 
@@ -79,7 +79,7 @@ impl ClusterQuery for RequestTraceQuery {
 
     fn finish(
         &self,
-        _: &ControlPlane,
+        _: &NodeView<'_>,
         _: &Context<'_>,
         part: Requests,
     ) -> Result<impl Serialize, QueryError> {
@@ -90,7 +90,7 @@ impl ClusterQuery for RequestTraceQuery {
 impl Requests {
     /// Returns up to `limit` of a node's traces that are `wanted`.
     fn newest(
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         limit: usize,
         wanted: impl Fn(&Trace) -> bool,
@@ -100,7 +100,7 @@ impl Requests {
             trace.endpoint.as_ref().map_or(tenant.is_all(), |key| tenant.includes(&key.id))
         };
         // Traces from one turn of the event loop have the same time, so their position decides.
-        let found = node.traffic().traces().filter(is_covered).filter(|trace| wanted(trace));
+        let found = node.traffic.traces().filter(is_covered).filter(|trace| wanted(trace));
         let mut found: Vec<_> = found.enumerate().collect();
         let newest = sorted_page(&mut found, 0, limit, |(at, one), (other_at, other)| {
             (other.ended_at, other_at).cmp(&(one.ended_at, at))
@@ -116,7 +116,7 @@ impl Requests {
 }
 
 impl Request {
-    fn new(trace: &Trace, node: &ControlPlane, cx: &Context<'_>) -> Self {
+    fn new(trace: &Trace, node: &NodeView<'_>, cx: &Context<'_>) -> Self {
         let (outcome, mut diagnosis) = trace.diagnose();
         if let Some((text, remedy)) = explain_missing_upstream(trace, node) {
             diagnosis = Diagnosis { text, remedy, ..diagnosis };
@@ -178,7 +178,7 @@ impl Request {
 
 /// Distinguishes the causes of `no_upstream`: an unreachable node, an unknown name and a stopped
 /// agent. Returns a description and a remedy.
-fn explain_missing_upstream(trace: &Trace, node: &ControlPlane) -> Option<(String, &'static str)> {
+fn explain_missing_upstream(trace: &Trace, node: &NodeView<'_>) -> Option<(String, &'static str)> {
     let key = trace.endpoint.as_ref()?;
     if trace.cause != Some(Cause::Pico(Reason::NoUpstream)) {
         return None;
@@ -190,14 +190,13 @@ fn explain_missing_upstream(trace: &Trace, node: &ControlPlane) -> Option<(Strin
         let text = format!("the link to node {name} failed, or that node lost the agent's tunnel");
         return Some((text, LINK_REMEDY));
     }
-    let history = node.history()?.view(TenantFilter::ALL);
-    if history.has_stopped_cleanly(&key.id)
-        && !node.traffic().went_offline_after(key, trace.ended_at)
+    let history = node.history?.view(TenantFilter::ALL);
+    if history.has_stopped_cleanly(&key.id) && !node.traffic.went_offline_after(key, trace.ended_at)
     {
         Some(("the agent has shut down".into(), "Start the agent if the endpoint is still needed."))
     } else if trace.attempts.is_empty() && !history.knows(&key.id) {
         Some(("no agent has ever served this name".into(), UNKNOWN_NAME_REMEDY))
-    } else if node.roster().missing.iter().any(|it| it.absence != Absence::SilentSeed) {
+    } else if node.cluster.roster.missing.iter().any(|it| it.absence != Absence::SilentSeed) {
         let text = "no agent is available on the nodes that this node can reach";
         Some((text.into(), MISSING_NODE_REMEDY))
     } else {

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
-use crate::node::control_plane::ControlPlane;
+use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::{SortKey, State};
 use serde::Serialize;
 
@@ -27,8 +27,8 @@ impl ClusterQuery for SummaryQuery {
         Ok(Self { window_steps: parse_window(parameters)?, limit })
     }
 
-    fn gather_node(&self, node: &ControlPlane, cx: &Context<'_>, part: &mut TrafficPart) {
-        let (store, window) = (node.traffic(), self.window_steps);
+    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
+        let (store, window) = (node.traffic, self.window_steps);
         part.add_node_details(node, |key| cx.tenant_filter().includes(&key.id));
         (part.total, part.series) = store.total(cx.tenant_filter(), cx.now, window);
         if cx.tenant_filter().is_all() {
@@ -38,7 +38,7 @@ impl ClusterQuery for SummaryQuery {
         for rank in ranks {
             let mut candidates = part.candidates(node, cx, (window, ""), rank);
             let count = part_endpoint_limit(node) / if part.truncated { ranks.len() } else { 1 };
-            part.include_top((node, cx, window), &mut candidates, count, false);
+            part.include_top(node, cx, window, &mut candidates, count, false);
             if !part.truncated {
                 break;
             }
@@ -51,13 +51,13 @@ impl ClusterQuery for SummaryQuery {
 
     fn finish(
         &self,
-        node: &ControlPlane,
+        node: &NodeView<'_>,
         cx: &Context<'_>,
         part: TrafficPart,
     ) -> Result<impl Serialize, QueryError> {
         let writer = Writer::new(node, cx, self.window_steps, &part);
         let ranking = Ranking::new(&part, node);
-        let all = ranking.endpoints(node.routes(), cx.tenant_filter(), "");
+        let all = ranking.endpoints(node.routes, cx.tenant_filter(), "");
         let notable: Vec<RankedEndpoint<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
         let offline = count(State::Offline) + count(State::Stopped);

@@ -378,3 +378,9 @@ impl Cluster {
         requests.chain(timers.into_iter().flatten()).chain(join).min()
     }
 }
+
+/// Returns the other live nodes.
+pub(super) fn peers_of(cluster: Option<&Cluster>) -> &Peers {
+    static NONE: Peers = Peers::new();
+    cluster.map_or(&NONE, |cluster| &cluster.peers)
+}

@@ -3,8 +3,6 @@
 use crate::access::auth::index::{Change, Index};
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
-use crate::node::model::status::{Listing, Paging, listing};
-use core::ops::Bound;
 
 /// The active and the expired revocations. Only the removal of an address scans the list.
 ///
@@ -87,14 +85,6 @@ impl List {
         } else {
             sets.flat_map(|set| set.range(Revocation::range_for_name(of, name))).cloned().collect()
         }
-    }
-
-    /// Returns the requested page of unexpired revocations.
-    pub(in crate::node::control_plane) fn page(&self, paging: &Paging) -> Listing<Revocation> {
-        let after = paging.after.as_deref().and_then(|key| Revocation::from_key(key.as_bytes()));
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = self.active.all().range((from, Bound::Unbounded));
-        listing(self.len(), rest.cloned(), paging.limit, Revocation::key)
     }
 }
 

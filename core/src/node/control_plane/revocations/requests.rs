@@ -75,7 +75,7 @@ impl ControlPlane {
             }
             // A missing node may still have the revocation, or may have received it meanwhile.
             Err(response) if is_removal => {
-                let warnings = self.missing_node_warnings(&request.caller);
+                let warnings = self.cluster_view().missing_node_warnings(&request.caller);
                 self.respond(request.id, response.with_warnings(warnings));
             }
             Err(response) => self.respond(request.id, response),
@@ -109,7 +109,7 @@ impl ControlPlane {
                 .flat_map(|it| nodes_without_records(it).map(move |instance| (it, instance)))
         };
         let is_isolated =
-            !self.join_failures().is_empty() || self.missing_rules_warning().is_some();
+            !self.cluster_view().join_failures.is_empty() || self.missing_rules_warning().is_some();
         let mut receipt = Receipt {
             added: None,
             revocations: list.len(),
@@ -121,7 +121,9 @@ impl ControlPlane {
         };
         receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
         receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
-        if receipt.older_nodes == 0 && self.oldest_version().is_some_and(|it| it < PUSHES_SINCE) {
+        if receipt.older_nodes == 0
+            && self.cluster_view().oldest_version().is_some_and(|it| it < PUSHES_SINCE)
+        {
             receipt.warnings.add("unsupported_node", [UNCONFIRMED_MESSAGE]);
         }
         receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
@@ -140,7 +142,9 @@ impl ControlPlane {
                 }
                 let is_address =
                     revocation.of == Revoked::Subject && revocation.name.text().contains('@');
-                if is_address && self.oldest_version().is_some_and(|it| it < [0, 1, 4]) {
+                if is_address
+                    && self.cluster_view().oldest_version().is_some_and(|it| it < [0, 1, 4])
+                {
                     receipt.warnings.add("unsupported_node", [EXACT_CASE_MESSAGE]);
                 }
                 let named = list.find_by_name(revocation.of, &revocation.name);

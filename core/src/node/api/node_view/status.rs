@@ -1,12 +1,10 @@
-//! The control plane's part in answering status queries.
+//! Builds the control plane's part of the responses to status queries.
 
-use super::revocations::list::CAPACITY_WARNING_THRESHOLD;
-use super::{Clocks, ControlPlane, Lifecycle};
-use crate::basics::id::InstanceId;
+use super::{NodeView, Readiness};
+use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
-use crate::basics::varint::to_u64;
+use crate::cluster::gossip::directory::Replica;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, State, View};
-use crate::cluster::management::Registry;
 use crate::node::api::cluster_query::overview::Health;
 use crate::node::model::status::entries::{
     AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry,
@@ -15,17 +13,10 @@ use crate::node::model::status::report::{ControlPlaneData, ControlPlaneMetrics};
 use crate::node::model::status::{
     GossipStatus, LISTED_NODES_MAX, LISTED_TARGETS_MAX, Listing, NodeStatus, Paging, Query, listing,
 };
-use crate::proxy::traffic::{Counts, Store};
-use crate::routing::{Peer, PeerHealth, RouteKey, Target, TenantFilter};
+use crate::routing::{PeerHealth, RouteKey, Target, TenantFilter};
+use core::ops::Bound;
 
-impl ControlPlane {
-    /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
-    /// the limit.
-    #[doc(hidden)]
-    pub fn endpoint_metrics(&self) -> Vec<(Option<RouteKey>, Counts)> {
-        self.traffic.labeled_counters()
-    }
-
+impl NodeView<'_> {
     /// Returns the control plane's part of a result, and the number of workers that also have one.
     pub(in crate::node) fn status_part(
         &self,
@@ -49,79 +40,47 @@ impl ControlPlane {
                 ControlPlaneData::Endpoint(keys.find_map(|key| self.endpoint_detail(&key)))
             }
             Query::Revocations(paging) => {
-                ControlPlaneData::Revocations(self.revocations.list.page(paging))
+                ControlPlaneData::Revocations(self.revocation_rows(paging))
             }
-            Query::Tunnels(_) => ControlPlaneData::Tunnels(self.tunnel_health()),
+            Query::Tunnels(_) => ControlPlaneData::Tunnels(self.health.tunnel_health(self.now)),
             Query::Revoke(_) => ControlPlaneData::Nothing,
         };
-        (part, if query.concerns_workers() { self.workers } else { 0 })
+        (part, if query.concerns_workers() { self.config.workers } else { 0 })
     }
 
     fn metrics(&self) -> ControlPlaneMetrics {
         ControlPlaneMetrics {
-            revocations: self.revocations.list.len(),
+            revocations: self.revocations.all().len(),
             storage_failing: self.is_storage_failing(),
-            clock_skew: self.clocks().own_skew(),
-            isolated: !self.join_failures().is_empty(),
+            clock_skew: self.cluster.clocks().own_skew(),
+            isolated: !self.cluster.join_failures.is_empty(),
             renew_by: self.renewal_deadlines.clone(),
-            acme: self.acme.report.clone(),
-            health: self.health_metrics(),
+            acme: Arc::clone(self.acme),
+            health: self.health.metrics(self.now),
             memory: self.config.memory.clone(),
             fixed_ports: Vec::new(),
             problems: Vec::new(),
-            traffic: self.endpoint_metrics(),
+            traffic: self.traffic.labeled_counters(),
         }
     }
 
-    pub(in crate::node) fn clocks(&self) -> Clocks<'_> {
-        Clocks::new(self.clock.now(), &self.config.node_id, self.gossip())
-    }
-
-    pub(super) fn join_failures(&self) -> Vec<String> {
-        let Some(cluster) = &self.cluster else { return Vec::new() };
-        cluster.join_failures(self.clock.now(), &self.records)
-    }
-
-    pub(in crate::node) fn registry(&self) -> &Registry {
-        &self.snapshot.registry
-    }
-
-    pub(in crate::node) const fn traffic(&self) -> &Store {
-        &self.traffic
-    }
-
-    /// Returns the number of nodes that are likely to contribute to a cluster-wide query.
-    pub(in crate::node) fn cluster_size(&self) -> u64 {
-        1 + self.cluster.as_ref().map_or(0, |cluster| to_u64(cluster.peers.len()))
-    }
-
-    /// Returns another node, if it is a live member of the cluster.
-    pub(super) fn peer(&self, instance: InstanceId) -> Option<&Peer> {
-        self.cluster.as_ref()?.peers.get(&instance)
-    }
-
-    /// Returns whether an endpoint has a tunnel on a node that this node cannot reach.
-    pub(in crate::node) fn is_cut_off_from(&self, endpoint: &RouteKey) -> bool {
-        let Some(cluster) = &self.cluster else { return false };
-        self.routes.upstreams(endpoint).iter().any(|upstream| match upstream.place {
-            Target::Node(node) => !cluster.is_responsive(node),
-            Target::Tunnel { .. } => false,
-        })
-    }
-
-    pub(in crate::node) fn is_near_revocation_limit(&self) -> bool {
-        self.revocations.list.len() >= CAPACITY_WARNING_THRESHOLD
+    /// Returns the requested page of unexpired revocations.
+    fn revocation_rows(&self, paging: &Paging) -> Listing<Revocation> {
+        let after = paging.after.as_deref().and_then(|key| Revocation::from_key(key.as_bytes()));
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.revocations.all().range((from, Bound::Unbounded));
+        listing(self.revocations.all().len(), rest.cloned(), paging.limit, Revocation::key)
     }
 
     /// Returns the number of members in each state, including this node.
     fn member_states(&self, gossip: &gossip::Machine) -> [(State, usize); State::ALL.len()] {
-        let roster = self.roster();
+        let roster = &self.cluster.roster;
         let states = || gossip.members().chain([gossip.me()]).map(|member| roster.state_of(member));
         State::ALL.map(|state| (state, states().filter(|other| *other == state).count()))
     }
 
     fn node_status(&self) -> NodeStatus {
-        let gossip = self.gossip().map(|gossip| GossipStatus {
+        let gossip = self.cluster.gossip.map(|gossip| GossipStatus {
             cluster: gossip.cluster().into(),
             me: gossip.me().clone(),
             counts: gossip.counts(),
@@ -131,8 +90,8 @@ impl ControlPlane {
         });
         let endpoints = self.routes.len();
         NodeStatus {
-            ready: matches!(self.lifecycle, Lifecycle::Serving) && !self.registry().is_pending,
-            draining: !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving),
+            ready: self.is_ready(),
+            draining: self.readiness == Readiness::Draining,
             endpoints,
             endpoints_here: self.local_endpoint_count(),
             gossip,
@@ -141,11 +100,11 @@ impl ControlPlane {
 
     /// Adds the control plane's values to the health that the workers have reported.
     pub(in crate::node) fn report_health(&self, health: &mut Health) {
-        let NodeStatus { ready, draining, .. } = self.node_status();
-        (health.ready, health.draining) = (ready, draining);
+        health.ready = self.is_ready();
+        health.draining = self.readiness == Readiness::Draining;
         health.started = self.config.build_info.started_ms / 1_000;
-        health.workers = self.workers;
-        health.join_failures = self.join_failures();
+        health.workers = self.config.workers;
+        health.join_failures.clone_from(&self.cluster.join_failures);
         health.storage_failing = self.is_storage_failing();
         for certificate in &mut health.certificates {
             certificate.renew_by = self.renewal_deadlines.get(certificate.port.as_str()).copied();
@@ -153,20 +112,20 @@ impl ControlPlane {
     }
 
     fn local_endpoint_count(&self) -> usize {
-        let own = self.gossip().and_then(|gossip| gossip.directory(gossip.me().boot));
-        own.map_or(self.routes.len(), crate::cluster::gossip::directory::Replica::endpoints)
+        let own = self.cluster.gossip.and_then(|gossip| gossip.directory(gossip.me().boot));
+        own.map_or(self.routes.len(), Replica::endpoints)
     }
 
     pub(in crate::node) fn node_rows(&self, paging: &Paging) -> Listing<NodeEntry> {
         let me = self.config.node_id.as_str();
-        let others = self.gossip().into_iter().flat_map(crate::cluster::gossip::Machine::views);
+        let others = self.cluster.gossip.into_iter().flat_map(gossip::Machine::views);
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));
         let mut rows: Vec<(&str, Option<View<'_>>)> = others.collect();
         rows.insert(rows.partition_point(|(id, _)| *id < me), (me, None));
         let total = rows.len();
         let after = paging.after.as_deref();
         let behind = rows.into_iter().filter(|(id, _)| after.is_none_or(|after| *id > after));
-        let roster = self.roster();
+        let roster = &self.cluster.roster;
         let rows = behind.map(|(_, view)| match view {
             Some(view) => NodeEntry { state: roster.state_of(view.member), ..self.peer_row(view) },
             None => self.local_node_row(),
@@ -175,8 +134,8 @@ impl ControlPlane {
     }
 
     fn local_node_row(&self) -> NodeEntry {
-        let me = self.gossip().map(crate::cluster::gossip::Machine::me);
-        let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
+        let me = self.cluster.gossip.map(gossip::Machine::me);
+        let draining = self.readiness == Readiness::Draining;
         NodeEntry {
             id: self.config.node_id.clone(),
             instance: self.config.instance_id,
@@ -194,7 +153,7 @@ impl ControlPlane {
     fn peer_row(&self, view: View<'_>) -> NodeEntry {
         let View { member, since, rtt } = view;
         let program = member.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM);
-        let directory = self.gossip().and_then(|gossip| gossip.directory(member.boot));
+        let directory = self.cluster.gossip.and_then(|gossip| gossip.directory(member.boot));
         NodeEntry {
             id: member.id.as_str().into(),
             instance: member.boot,
@@ -202,8 +161,8 @@ impl ControlPlane {
             addr: Some(member.addr),
             version: program.map(|(_, text)| String::from(&**text)),
             is_local: false,
-            endpoints: directory.map_or(0, crate::cluster::gossip::directory::Replica::endpoints),
-            age: Some(self.clock.now() - since),
+            endpoints: directory.map_or(0, Replica::endpoints),
+            age: Some(self.now - since),
             rtt,
             link_counts: [0; 3],
         }
@@ -238,11 +197,6 @@ impl ControlPlane {
         Some(EndpointDetail { summary, targets, fixed_ports: Vec::new() })
     }
 
-    /// Returns the URLs at which clients reach an endpoint, as its agents receive them.
-    pub(in crate::node) fn public_urls(&self, key: &RouteKey) -> Vec<String> {
-        self.snapshot.urls(self.config.public_url.as_ref(), key)
-    }
-
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
     /// name.
     pub(in crate::node) fn endpoint_row(
@@ -260,7 +214,7 @@ impl ControlPlane {
         let mut total_avoided = AvoidedUpstreams::default();
         for upstream in self.routes.upstreams(endpoint) {
             let upstreams = u64::from(upstream.weight);
-            let avoided = self.avoided_upstreams(endpoint, *upstream);
+            let avoided = self.health.avoided_upstreams(self.now, self.routes, endpoint, *upstream);
             match upstream.place {
                 Target::Tunnel { .. } => {
                     local.upstreams += upstreams;
@@ -268,7 +222,7 @@ impl ControlPlane {
                 }
                 Target::Node(instance) => {
                     // Skip a node that is no longer a peer: its routes are about to be removed.
-                    let Some(peer) = self.peer(instance) else { continue };
+                    let Some(peer) = self.cluster.peers.get(&instance) else { continue };
                     targets.push(TargetEntry {
                         node: peer.id.clone(),
                         health: peer.standing,

@@ -28,7 +28,7 @@ pub(in crate::node) struct Skew<'a> {
 
 /// Reports when the skew of a clock starts and ends.
 #[derive(Default, Debug)]
-pub(super) struct SkewLog(BTreeMap<String, SkewPeriod>);
+pub(in crate::node) struct SkewLog(BTreeMap<String, SkewPeriod>);
 
 #[derive(Debug)]
 struct SkewPeriod {
@@ -37,7 +37,7 @@ struct SkewPeriod {
 }
 
 impl<'a> Clocks<'a> {
-    pub(super) fn new(
+    pub(in crate::node) fn new(
         now: Instant,
         local_name: &'a str,
         gossip: Option<&'a gossip::Machine>,
@@ -64,19 +64,20 @@ impl<'a> Clocks<'a> {
     }
 
     /// Returns how far this node is ahead of the majority or, without one, of the farthest clock.
-    pub(super) fn own_skew(&self) -> i64 {
-        let farthest = self.offsets.iter().map(|(offset, _)| *offset).max_by_key(|it| it.abs());
+    pub(in crate::node) fn own_skew(&self) -> i64 {
+        let farthest =
+            self.offsets.iter().map(|(offset, _)| *offset).max_by_key(|offset| offset.abs());
         -self.majority_offset.or(farthest).filter(|offset| is_skew(*offset)).unwrap_or(0)
     }
 
     /// Returns the seconds to add to this node's clock if a majority shows that it is wrong.
-    pub(super) fn local_clock_correction(&self) -> i64 {
+    pub(in crate::node) fn local_clock_correction(&self) -> i64 {
         self.majority_offset.filter(|offset| is_skew(*offset)).unwrap_or(0)
     }
 
     /// Moves the times of a new revocation forward, so that it covers the tokens that were issued
     /// by the other nodes' clocks, and no node considers it expired too early.
-    pub(super) fn adjust_revocation_time(&self, revocation: &Revocation) -> Revocation {
+    pub(in crate::node) fn adjust_revocation_time(&self, revocation: &Revocation) -> Revocation {
         let shift = if depends_on_time(revocation) { self.plausible_lead() } else { 0 };
         let at = revocation.at.saturating_add(shift);
         let until = revocation.until.saturating_add(self.max_lead_within(i64::MAX));
@@ -89,20 +90,21 @@ impl<'a> Clocks<'a> {
     }
 
     /// Returns a clock that may be right, although it is too far ahead for `revocation` to cover.
-    pub(super) fn uncovered_skew(&self, revocation: &Revocation) -> Option<Skew<'a>> {
+    pub(in crate::node) fn uncovered_skew(&self, revocation: &Revocation) -> Option<Skew<'a>> {
         let is_in_doubt = self.majority_offset.is_none() && depends_on_time(revocation);
         self.skews().find(|skew| is_in_doubt && skew.seconds > self.plausible_offset())
     }
 
     /// Returns the seconds to add to this node's clock to cover the tokens issued so far.
-    pub(super) fn plausible_lead(&self) -> u32 {
+    pub(in crate::node) fn plausible_lead(&self) -> u32 {
         self.max_lead_within(self.plausible_offset())
     }
 
     fn max_lead_within(&self, limit: i64) -> u32 {
-        let latest = self.offsets.iter().map(|(offset, _)| *offset).rfind(|it| *it <= limit);
-        let lead = latest.filter(|it| *it > ROUNDING_SECONDS);
-        lead.map_or(0, |it| u32::try_from(it + ROUNDING_SECONDS).unwrap_or(u32::MAX))
+        let latest =
+            self.offsets.iter().map(|(offset, _)| *offset).rfind(|offset| *offset <= limit);
+        let lead = latest.filter(|offset| *offset > ROUNDING_SECONDS);
+        lead.map_or(0, |lead| u32::try_from(lead + ROUNDING_SECONDS).unwrap_or(u32::MAX))
     }
 
     fn plausible_offset(&self) -> i64 {
@@ -126,18 +128,25 @@ impl Skew<'_> {
 
 impl SkewLog {
     /// Compares the clocks with the previous call, which was about a second earlier.
-    pub(super) fn update(&mut self, now: Instant, clocks: &Clocks<'_>, events: &mut Events) {
+    pub(in crate::node) fn update(
+        &mut self,
+        now: Instant,
+        clocks: &Clocks<'_>,
+        events: &mut Events,
+    ) {
         for Skew { node, seconds, reference } in clocks.skews() {
             let episode =
                 self.0.entry(node.into()).or_insert(SkewPeriod { first_seen: now, last_seen: now });
             let was_reported = episode.is_reported();
             episode.last_seen = now;
             if episode.is_reported() && !was_reported {
-                let (node, reference) = (node.into(), reference.map(String::from));
-                events.push(Event::ClockSkew { node, seconds, reference });
+                let reference = reference.map(String::from);
+                events.push(Event::ClockSkew { node: node.into(), seconds, reference });
             }
         }
-        for (node, episode) in self.0.extract_if(.., |_, it| now.since(it.last_seen) >= END_AFTER) {
+        for (node, episode) in
+            self.0.extract_if(.., |_, period| now.since(period.last_seen) >= END_AFTER)
+        {
             if episode.is_reported() {
                 events.push(Event::ClockSkewEnded { node });
             }

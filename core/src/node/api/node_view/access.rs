@@ -2,19 +2,56 @@
 //!
 //! The descriptions come from the same [`EffectiveRule`] as the admission of clients.
 
-use super::ControlPlane;
 use crate::access::endpoints::{Authentication, EffectiveRule};
 use crate::basics::prelude::*;
 use crate::cluster::api::Text;
 use crate::interface::host::Port;
 use crate::node::api::traffic::AgentRestrictions;
+use crate::node::model::config::NodeConfig;
+use crate::node::model::snapshot::Snapshot;
 use crate::protocols::protection::Restriction;
-use crate::routing::{Protocol, RouteKey};
+use crate::routing::{Protocol, RouteKey, Routes, Target};
 
-impl ControlPlane {
+/// How agents protect their endpoints. The state behind these results is private to the routing.
+pub(in crate::node) trait AgentProtection {
+    /// Returns whether the agent behind `target` requires credentials.
+    fn is_protected(&self, key: &RouteKey, target: Target) -> bool;
+
+    /// Returns the restrictions that the agent of a tunnel has reported, as the bits of its frame.
+    fn agent_restrictions(&self, target: Target) -> u16;
+
+    /// Iterates over the endpoints for which a local agent has stated anything.
+    fn declared_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
+
+    /// Iterates over the endpoints for which this node advertises credentials or a standby.
+    fn advertised_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
+
+    /// Iterates over the endpoints that have a target on standby because it is less protected.
+    fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
+}
+
+/// The node's rules, combined with the protection by its agents.
+#[derive(Clone, Copy)]
+pub(in crate::node) struct EffectiveAccess<'a> {
+    config: &'a NodeConfig,
+    snapshot: &'a Snapshot,
+    routes: &'a Routes,
+    agents: &'a dyn AgentProtection,
+}
+
+impl<'a> EffectiveAccess<'a> {
+    pub(in crate::node) const fn new(
+        config: &'a NodeConfig,
+        snapshot: &'a Snapshot,
+        routes: &'a Routes,
+        agents: &'a dyn AgentProtection,
+    ) -> Self {
+        Self { config, snapshot, routes, agents }
+    }
+
     /// Names what restricts the clients of an endpoint, for the status API. An agent's restriction
     /// counts only if every agent that gets calls has it.
-    pub(in crate::node) fn describe_access(
+    pub(in crate::node) fn describe(
         &self,
         key: &RouteKey,
         is_partly_open: bool,
@@ -50,45 +87,49 @@ impl ControlPlane {
 
     /// Iterates over the endpoints whose directory entry reports a protection that some of this
     /// node's serving agents lack.
-    pub(in crate::node) fn partly_protected_endpoints(&self) -> impl Iterator<Item = &RouteKey> {
-        self.precedence.advertised_keys().filter(|key| {
+    pub(in crate::node) fn partly_protected_endpoints(self) -> impl Iterator<Item = &'a RouteKey> {
+        self.agents.advertised_keys().filter(move |key| {
             let mut targets = self.routes.upstreams(key).iter().map(|upstream| upstream.place);
-            targets.any(|target| !target.is_remote() && !self.precedence.is_protected(key, target))
+            targets.any(|target| !target.is_remote() && !self.agents.is_protected(key, target))
         })
     }
 
     /// Iterates over the endpoints that have a local agent with credentials, and any serving agent
     /// without.
-    pub(in crate::node) fn endpoints_with_open_replica(&self) -> impl Iterator<Item = &RouteKey> {
-        self.precedence.advertised_keys().filter(|key| {
-            self.precedence.has_protected_agent(key, &self.routes) && self.has_open_agent(key)
-        })
+    pub(in crate::node) fn endpoints_with_open_replica(self) -> impl Iterator<Item = &'a RouteKey> {
+        self.agents
+            .advertised_keys()
+            .filter(move |key| self.has_protected_agent(key) && self.has_open_agent(key))
     }
 
     /// Iterates over the endpoints that an agent without credentials is waiting to serve.
-    pub(in crate::node) fn endpoints_with_open_standby(&self) -> impl Iterator<Item = &RouteKey> {
-        self.precedence.standby_keys()
+    pub(in crate::node) fn endpoints_with_open_standby(self) -> impl Iterator<Item = &'a RouteKey> {
+        self.agents.standby_keys()
     }
 
     /// Iterates over the endpoints for which a local agent that gets calls has restrictions.
     pub(in crate::node) fn local_agent_restrictions(
-        &self,
-    ) -> impl Iterator<Item = (&RouteKey, AgentRestrictions)> {
-        self.precedence.declared_keys().filter_map(|key| {
+        self,
+    ) -> impl Iterator<Item = (&'a RouteKey, AgentRestrictions)> {
+        self.agents.declared_keys().filter_map(move |key| {
             let targets = self.routes.upstreams(key).iter().map(|upstream| upstream.place);
             let agents = targets
                 .filter(|target| !target.is_remote())
-                .map(|target| {
-                    AgentRestrictions::of_agent(self.precedence.agent_restrictions(target))
-                })
+                .map(|target| AgentRestrictions::of_agent(self.agents.agent_restrictions(target)))
                 .reduce(AgentRestrictions::merge)?;
             (agents != AgentRestrictions::default()).then_some((key, agents))
         })
     }
 
+    /// Returns whether an agent that gets calls requires credentials.
+    pub(in crate::node) fn has_protected_agent(&self, key: &RouteKey) -> bool {
+        let mut upstreams = self.routes.upstreams(key).iter();
+        upstreams.any(|upstream| self.agents.is_protected(key, upstream.place))
+    }
+
     fn has_open_agent(&self, key: &RouteKey) -> bool {
         let mut upstreams = self.routes.upstreams(key).iter();
-        upstreams.any(|upstream| !self.precedence.is_protected(key, upstream.place))
+        upstreams.any(|upstream| !self.agents.is_protected(key, upstream.place))
     }
 
     /// Returns whether the rules of an endpoint refuse every client that its agents could serve.
@@ -101,10 +142,10 @@ impl ControlPlane {
         match key.protocol {
             Protocol::Http => rules.is_passthrough(&key.id),
             Protocol::Tcp => {
-                let is_private = self.precedence.has_protected_agent(key, &self.routes);
+                let is_private = self.has_protected_agent(key);
                 let lacks_keys = !self.config.token_ports.contains(&Port::Upstream)
                     && self.config.level_requires_tcp_token(rule.as_ref())
-                    && !self.snapshot.has_direct_way(key, &self.config);
+                    && !self.snapshot.has_direct_way(key, self.config);
                 lacks_keys
                     || rule.is_some_and(|rule| {
                         rule.needs_http() || is_private && rule.refuses_tcp_tokens()
@@ -116,9 +157,9 @@ impl ControlPlane {
     }
 
     /// Returns the restrictions that this node enforces on every way to an endpoint.
-    pub(super) fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
+    pub(in crate::node) fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
         let is_blocked = self.is_blocked_by_rules(key);
-        let is_direct = self.snapshot.has_direct_way(key, &self.config);
+        let is_direct = self.snapshot.has_direct_way(key, self.config);
         if key.protocol == Protocol::Udp && (is_blocked || !is_direct) {
             return vec![Restriction::Blocked];
         }

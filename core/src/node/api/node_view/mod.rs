@@ -1,0 +1,152 @@
+//! A read-only view of a node, from which queries take the control plane's data.
+//!
+//! The control plane lends its data for the duration of one query. Everything that can be derived
+//! from that data is computed here, so a new query usually needs no change to the control plane.
+
+mod access;
+mod cluster;
+mod status;
+
+pub(in crate::node) use access::{AgentProtection, EffectiveAccess};
+pub(in crate::node) use cluster::{ClusterView, describe_missing};
+
+use crate::access::auth::index::Index;
+use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+use crate::cluster::history::History;
+use crate::cluster::management::{PortIndex, Registry, grants};
+use crate::cluster::records;
+use crate::node::api::management::Management;
+use crate::node::api::management::ports::live_bind_failures;
+use crate::node::api::problems::{Digests, FileStatus};
+use crate::node::model::certificates::{AcmeReport, Row};
+use crate::node::model::config::NodeConfig;
+use crate::node::model::snapshot::Snapshot;
+use crate::node::model::status::entries::{AvoidedUpstreams, TunnelHealth};
+use crate::node::model::status::report::HealthMetrics;
+use crate::proxy::traffic::Store;
+use crate::routing::{RouteKey, Routes, Target, Upstream};
+
+/// The state of a node's control plane at one moment.
+pub(in crate::node) struct NodeView<'a> {
+    pub(in crate::node) now: Instant,
+    pub(in crate::node) config: &'a NodeConfig,
+    pub(in crate::node) snapshot: &'a Snapshot,
+    pub(in crate::node) readiness: Readiness,
+    pub(in crate::node) cluster: ClusterView<'a>,
+    pub(in crate::node) routes: &'a Routes,
+    pub(in crate::node) agents: &'a dyn AgentProtection,
+    pub(in crate::node) health: &'a dyn UpstreamHealth,
+    pub(in crate::node) records: &'a records::Machine,
+    pub(in crate::node) management: Option<&'a Management>,
+    /// The revocations that have not expired.
+    pub(in crate::node) revocations: &'a Index,
+    pub(in crate::node) history: Option<&'a History>,
+    pub(in crate::node) traffic: &'a Store,
+    pub(in crate::node) acme: &'a Arc<AcmeReport>,
+    /// When a certificate's renewal is overdue, by port name.
+    pub(in crate::node) renewal_deadlines: &'a BTreeMap<&'static str, u64>,
+    /// The digests of the settings that all nodes should share.
+    pub(in crate::node) config_digests: &'a Digests,
+    pub(in crate::node) file_status: &'a FileStatus,
+    /// Whether the routing table has been behind the other nodes for too long.
+    pub(in crate::node) has_outdated_routes: bool,
+    pub(in crate::node) is_near_revocation_limit: bool,
+    /// Whether the node has usage that does not fit into the records.
+    pub(in crate::node) is_usage_storage_full: bool,
+}
+
+/// The readiness that a node reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum Readiness {
+    /// The node is joining its cluster, or waits for the cluster's rules.
+    Starting,
+    Ready,
+    /// The node is in any stage of its shutdown.
+    Draining,
+}
+
+/// The upstreams that calls avoid. The tables behind these results are private to the routing.
+pub(in crate::node) trait UpstreamHealth {
+    fn metrics(&self, now: Instant) -> HealthMetrics;
+
+    /// Returns the health of this node's unhealthy and ejected tunnels, by tunnel ID.
+    fn tunnel_health(&self, now: Instant) -> BTreeMap<(WorkerId, u64), TunnelHealth>;
+
+    /// Counts the unavailable and the ejected tunnels behind one upstream of `endpoint`.
+    fn avoided_upstreams(
+        &self,
+        now: Instant,
+        routes: &Routes,
+        endpoint: &RouteKey,
+        upstream: Upstream,
+    ) -> AvoidedUpstreams;
+
+    /// Returns the unhealthy and the ejected upstreams of `endpoint`, provided that another
+    /// upstream works. Other nodes report their own unhealthy tunnels.
+    fn failed_replicas(&self, now: Instant, routes: &Routes, endpoint: &RouteKey) -> Vec<Target>;
+}
+
+impl<'a> NodeView<'a> {
+    pub(in crate::node) fn is_ready(&self) -> bool {
+        self.readiness == Readiness::Ready
+    }
+
+    pub(in crate::node) fn registry(&self) -> &'a Registry {
+        &self.snapshot.registry
+    }
+
+    /// Returns who can connect to the endpoints.
+    pub(in crate::node) const fn access(&self) -> EffectiveAccess<'a> {
+        EffectiveAccess::new(self.config, self.snapshot, self.routes, self.agents)
+    }
+
+    /// Returns the node's certificates.
+    pub(in crate::node) fn certificates(&self) -> impl Iterator<Item = &Row> {
+        self.snapshot.certificate_files.iter().chain(&self.acme.rows)
+    }
+
+    /// Returns the URLs at which clients reach an endpoint, as its agents receive them.
+    pub(in crate::node) fn public_urls(&self, key: &RouteKey) -> Vec<String> {
+        self.snapshot.urls(self.config.public_url.as_ref(), key)
+    }
+
+    /// Returns whether an endpoint has a tunnel on a node that this node cannot reach.
+    pub(in crate::node) fn is_cut_off_from(&self, endpoint: &RouteKey) -> bool {
+        self.cluster.gossip.is_some()
+            && self.routes.upstreams(endpoint).iter().any(|upstream| match upstream.place {
+                Target::Node(node) => !self.cluster.responsive_nodes.contains(&node),
+                Target::Tunnel { .. } => false,
+            })
+    }
+
+    /// Returns the tenants that have a valid credential with plain names.
+    pub(in crate::node) fn plain_name_holders(&self, unix: u64) -> BTreeSet<&str> {
+        grants::plain_name_holders(self.registry(), self.revocations, unix)
+    }
+
+    /// Iterates over the names of the live nodes that do not enforce managed objects.
+    pub(in crate::node) fn nodes_without_object_support(&self) -> impl Iterator<Item = &str> {
+        let management = self.management.into_iter();
+        management
+            .flat_map(|management| management.peers().without_object_support(self.cluster.peers))
+    }
+
+    pub(in crate::node) fn ports(&self) -> Option<&'a PortIndex> {
+        self.management.map(|management| &management.index().ports)
+    }
+
+    /// Iterates over the live nodes that cannot listen on a port, with each cause and its ports.
+    pub(in crate::node) fn unavailable_ports(
+        &self,
+    ) -> impl Iterator<Item = (&str, &str, &BTreeSet<u16>)> {
+        let nodes = (self.cluster.node_name, Some(self.cluster.peers));
+        self.ports().into_iter().flat_map(move |ports| live_bind_failures(ports, nodes))
+    }
+
+    /// Returns whether writes to storage fail or hang.
+    fn is_storage_failing(&self) -> bool {
+        self.records.is_storage_failing() || self.records.is_storage_stalled(self.now)
+    }
+}
