@@ -615,7 +615,7 @@
   replace: "(STALL_TIMEOUT, StrandedCause::NoOtherNode)"
   killed-by: { tests: [simulator::fleet] }
 - name: returning-agent-is-asked-to-move-forever
-  file: core/src/node/control_plane/move_retries.rs
+  file: core/src/node/control_plane/routing/move_retries.rs
   find: "*left -= 1"
   replace: "*left = 1"
   killed-by: { tests: [server::shed] }
@@ -666,7 +666,7 @@
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
   file: core/src/node/control_plane/restart.rs
-  find: self.pending_calls.expect(expected);
+  find: self.routing.expect(expected);
   replace: drop(expected);
   killed-by: { simulator: run --scenario single-restart }
 - name: former-single-server-waits-for-its-seeds
@@ -1295,12 +1295,12 @@
   replace: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Normal,
   killed-by: { simulator: run --scenario silent-agent }
 - name: silence-is-not-gossiped
-  file: core/src/node/control_plane/health.rs
+  file: core/src/node/control_plane/routing/table.rs
   find: has_silent.then_some(responsive)
   replace: has_silent.then_some(responsive).and(None)
   killed-by: { tests: [simulator::silence] }
 - name: unused-tunnels-are-not-tested-after-a-silence
-  file: core/src/node/control_plane/silence.rs
+  file: core/src/node/control_plane/routing/health.rs
   find: tunnels.take(PROBED_MAX)
   replace: tunnels.take(PROBED_MAX).filter(|_| false)
   killed-by: { tests: [server::silent_tunnels] }
@@ -2580,7 +2580,7 @@
   replace: "cluster.unanswered_seeds().nth(9).is_some()"
   killed-by: { tests: [server::records_cluster] }
 - name: open-agent-inherits-a-protected-generated-name
-  file: core/src/node/control_plane/precedence.rs
+  file: core/src/node/control_plane/routing/precedence.rs
   find: "&& agent.protection.yields_to(best)"
   replace: "&& best.yields_to(agent.protection)"
   killed-by: { tests: [server::precedence] }
@@ -2600,7 +2600,7 @@
   replace: "yields && group.role == Some(Role::Fallback)"
   killed-by: { tests: [agent::standby] }
 - name: generated-name-is-shared-by-two-machines
-  file: core/src/node/control_plane/generated_names.rs
+  file: core/src/node/control_plane/routing/generated_names.rs
   find: "*holder == Some(machine)"
   replace: "holder.or(Some(machine)).is_some()"
   killed-by: { tests: [server::precedence] }

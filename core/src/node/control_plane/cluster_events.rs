@@ -3,6 +3,7 @@
 
 use super::cluster::Event;
 use super::revocations::Input as RevocationsInput;
+use super::routing::Signal;
 use super::{ControlPlane, Lifecycle};
 use crate::basics::id::InstanceId;
 use crate::basics::machine::Machine as _;
@@ -34,9 +35,9 @@ impl ControlPlane {
         let distances = cluster.gossip.take_distances();
         if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
             let peers = Arc::new(cluster.peers.clone());
-            self.rebalancer.set_peers(self.clock.now(), peers.keys().copied().collect());
+            self.routing.on_peers_changed(self.clock.now(), &peers);
             if let Some(evacuation) = &mut self.evacuation {
-                evacuation.set_peers(self.clock.now(), &self.routes, &peers);
+                evacuation.set_peers(self.clock.now(), self.routing.routes(), &peers);
             }
             self.broadcast(&ToWorker::Peers(peers));
             let me = &self.config.node_id;
@@ -96,24 +97,26 @@ impl ControlPlane {
         match entry {
             DirectoryEntry::Route(key, tunnels) => {
                 let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
-                self.on_upstream_changed(&change, Self::on_remote_upstream_changed);
+                self.update_routing(|routing, cx| routing.on_remote_upstream(cx, &change));
             }
             DirectoryEntry::Available(key, count) => {
-                self.routes.set_available(&key, target, count);
-                self.forget_failure(key, target);
-                self.has_route_changes = true;
+                self.signal(Signal::PeerAvailable(key, node, count))
             }
-            DirectoryEntry::Responsive(key, count) => self.set_responsive(key, target, count),
+            DirectoryEntry::Responsive(key, count) => {
+                self.signal(Signal::PeerResponsive(key, node, count))
+            }
             DirectoryEntry::AgentDistance(key, distance) => {
-                self.has_route_changes |= self.routes.set_agent_distance(&key, target, distance);
+                self.signal(Signal::PeerDistance(key, node, distance))
             }
             DirectoryEntry::Protection(key, level) => {
-                self.on_peer_protection_changed(key, node, level);
+                self.update_routing(|routing, cx| routing.on_peer_protection(cx, key, node, level));
             }
             DirectoryEntry::PlainName(tenant, name, is_set) => {
                 self.quotas.plain_names.set(&tenant, &name, target, is_set);
             }
-            DirectoryEntry::NameClaim(claim, is_set) => self.on_peer_claim(node, claim, is_set),
+            DirectoryEntry::NameClaim(claim, is_set) => {
+                self.update_routing(|routing, cx| routing.on_peer_claim(cx, node, claim, is_set))
+            }
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }

@@ -4,14 +4,14 @@
 //! versions. A route change costs a few lookups. Only a change of the live nodes visits every
 //! endpoint.
 
-use super::balance::count_local;
 use super::move_pacer::MovePacer;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
+use crate::node::control_plane::routing::TunnelCounts;
 use crate::node::model::config::NodeConfig;
-use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes, Target, Upstream};
+use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes};
 
 /// The progress of a draining node's agents toward other nodes.
 #[derive(Default, Debug)]
@@ -63,9 +63,9 @@ impl Evacuation {
         let hard_deadline = now + config.grace_period / 10 * 9;
         let mut evacuation = Self { last_progress_at: now, hard_deadline, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
-        routes
-            .entries()
-            .for_each(|(endpoint, _)| evacuation.on_route_changed(now, routes, endpoint));
+        for (endpoint, _) in routes.entries() {
+            evacuation.on_route_changed(now, endpoint, &TunnelCounts::new(routes, endpoint));
+        }
         evacuation.pacer = MovePacer::new(&evacuation.dependent_endpoints);
         evacuation
     }
@@ -78,24 +78,23 @@ impl Evacuation {
         if alive != self.live_peers {
             self.live_peers = alive;
             for endpoint in self.peak_tunnels.keys().cloned().collect::<Vec<_>>() {
-                self.on_route_changed(now, routes, &endpoint);
+                self.on_route_changed(now, &endpoint, &TunnelCounts::new(routes, &endpoint));
             }
         }
     }
 
     /// Handles a change of an endpoint's routes.
-    pub(super) fn on_route_changed(&mut self, now: Instant, routes: &Routes, endpoint: &RouteKey) {
-        let (upstreams, available) = (routes.upstreams(endpoint), routes.availability(endpoint));
-        let here = count_local(upstreams);
+    pub(super) fn on_route_changed(
+        &mut self,
+        now: Instant,
+        endpoint: &RouteKey,
+        tunnels: &TunnelCounts,
+    ) {
+        let here = tunnels.local();
         if here == 0 && !self.peak_tunnels.contains_key(endpoint) {
             return;
         }
-        let stays = |one: &&Upstream| {
-            matches!(one.place, Target::Node(instance)
-                if self.live_peers.contains(&instance))
-        };
-        let elsewhere = upstreams.iter().filter(stays).map(|one| available.available_tunnels(*one));
-        let elsewhere = elsewhere.fold(0, u32::saturating_add);
+        let elsewhere = tunnels.available_on(&self.live_peers);
         let peak = self.peak_tunnels.entry(endpoint.clone()).or_default();
         // Redundant tunnels count as progress too, because the others may be queued behind them.
         let mut is_progress = elsewhere > peak.remote;
@@ -128,7 +127,7 @@ impl Evacuation {
             pacer.on_answer(now, &endpoint);
         }
         if self.dependent_endpoints.contains(&endpoint) {
-            let enough = count_local(routes.upstreams(&endpoint)).saturating_mul(REDIALS_MAX);
+            let enough = TunnelCounts::new(routes, &endpoint).local().saturating_mul(REDIALS_MAX);
             let returns = self.redial_counts.entry(endpoint).or_default();
             *returns = returns.saturating_add(1);
             self.pinned_count += usize::from(*returns == enough);

@@ -8,7 +8,6 @@ use crate::cluster::gossip::{Member, State};
 use crate::cluster::history::{Action, History, Input, PeerState};
 use crate::cluster::records::Kind;
 use crate::node::message::DriverRequest;
-use crate::routing::RouteKey;
 
 impl ControlPlane {
     /// Returns the node's history, if it keeps one.
@@ -40,17 +39,6 @@ impl ControlPlane {
         if let Some(history) = &mut self.history {
             history.tick(now);
             self.pump_history();
-        }
-    }
-
-    /// Reports whether an endpoint has a tunnel for any protocol, after a change of the route
-    /// for `key`.
-    pub(super) fn report_route(&mut self, key: &RouteKey) {
-        if self.history.is_some() {
-            let is_online = RouteKey::for_all_protocols(&key.id)
-                .iter()
-                .any(|it| !self.routes.upstreams(it).is_empty());
-            self.send_to_history(Input::Online(key.id.clone(), is_online));
         }
     }
 

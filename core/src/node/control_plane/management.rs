@@ -94,11 +94,16 @@ impl ControlPlane {
             snapshot: &self.snapshot,
             gossip: self.cluster.as_ref().map(|cluster| &cluster.gossip),
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
-            routes: &self.routes,
+            routes: self.routing.routes(),
             history: self.history.as_deref(),
             is_private: &|key| {
-                EffectiveAccess::new(&self.config, &self.snapshot, &self.routes, &self.precedence)
-                    .has_protected_agent(key)
+                EffectiveAccess::new(
+                    &self.config,
+                    &self.snapshot,
+                    self.routing.routes(),
+                    self.routing.agents(),
+                )
+                .has_protected_agent(key)
             },
             revocations: &self.revocations.list.active,
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),

@@ -14,26 +14,20 @@
 
 mod acme;
 mod admin;
-mod balance;
 mod bootstrap;
 mod cluster;
 mod cluster_events;
 mod confirmations;
 mod domains;
 mod evacuation;
-mod generated_names;
-mod health;
 mod history;
 mod known_nodes;
 mod lifecycle;
 mod management;
 mod move_pacer;
-mod move_retries;
 mod peer_request;
-mod pending_calls;
 mod plain_names;
 mod ports;
-mod precedence;
 mod publication;
 mod pushes;
 mod quotas;
@@ -41,14 +35,12 @@ mod reachability;
 mod replication;
 mod restart;
 pub(crate) mod revocations;
+mod routing;
 mod seeds;
 mod shutdown;
-mod silence;
-mod silent_tunnels;
 mod single_drain;
 mod tenant_quotas;
 mod tenants;
-mod upstreams;
 mod usage;
 mod watchdog;
 mod write_lock;
@@ -56,7 +48,7 @@ mod write_lock;
 use crate::access::auth::index::Index;
 use crate::access::auth::{Revocation, Revoked};
 use crate::access::quotas::Quota;
-use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -78,17 +70,13 @@ use crate::node::model::clocks::{Clocks, SkewLog};
 use crate::node::model::config::{ConfigError, NodeConfig};
 use crate::node::model::snapshot::Snapshot;
 use crate::proxy::traffic::Counts;
-use crate::routing::{Peer, RouteKey, Routes, Target};
-use balance::Rebalancer;
+use crate::routing::{RouteKey, Routes};
 use cluster::Cluster;
 use evacuation::Evacuation;
-use health::Health;
 use lifecycle::Lifecycle;
-use move_retries::MoveRetries;
-use pending_calls::PendingCalls;
-use precedence::Precedence;
 use quotas::Quotas;
 use revocations::{Input as RevocationsInput, Revocations};
+use routing::{Routing, Signal};
 use single_drain::SingleDrain;
 
 /// The control plane of a node.
@@ -109,24 +97,9 @@ pub struct ControlPlane {
     config_digests: crate::node::api::problems::Digests,
     file_status: crate::node::api::problems::FileStatus,
     acme: acme::Acme,
-    routes: Routes,
-    rebalancer: Rebalancer,
-    move_retries: MoveRetries,
-    /// The earliest time at which an overloaded worker may move agents again.
-    move_agents_after: Instant,
-    /// Whether `routes` has changed since it was last sent to the workers.
-    has_route_changes: bool,
-    /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
-    /// latest routes have been sent.
-    unrouted_calls: VecDeque<Action<Message>>,
-    /// Calls that are held because an upstream for them may appear soon.
-    pending_calls: PendingCalls,
+    routing: Routing,
     /// Whether the node started as a member of a cluster, all of whose nodes may have stopped.
     may_follow_outage: bool,
-    /// Tunnels that may be dead and have not yet answered a ping.
-    suspected_tunnels: BTreeSet<Target>,
-    precedence: Precedence,
-    health: Health,
     traffic: crate::proxy::traffic::Store,
     usage_ledger: Ledger,
     usage_handover: usage::Handover,
@@ -197,17 +170,8 @@ impl ControlPlane {
             config_digests: BTreeMap::new(),
             file_status: crate::node::api::problems::FileStatus::default(),
             acme: acme::Acme::new(config.acme),
-            routes: Routes::new(),
-            rebalancer: Rebalancer::new(config.rebalance, workers, seed.fork("balance").into_rng()),
-            move_retries: MoveRetries::default(),
-            move_agents_after: Instant::ZERO,
-            has_route_changes: false,
-            unrouted_calls: VecDeque::new(),
-            pending_calls: PendingCalls::default(),
+            routing: Routing::new(config, seed),
             may_follow_outage: gossip.is_some() && !config.starts_single(),
-            suspected_tunnels: BTreeSet::new(),
-            precedence: Precedence::default(),
-            health: Health::default(),
             traffic: crate::proxy::traffic::Store::default(),
             usage_ledger: Ledger::new(
                 seed.fork_at("usage", config.instance_id.0).into_rng().next_u32(),
@@ -278,7 +242,7 @@ impl ControlPlane {
 
     /// Returns the node's current routing table.
     pub fn routes(&self) -> &Routes {
-        &self.routes
+        self.routing.routes()
     }
 
     /// Returns the number of units of a quota that the node's connections have reserved.
@@ -298,11 +262,6 @@ impl ControlPlane {
         Clocks::new(self.clock.now(), &self.config.node_id, self.gossip())
     }
 
-    /// Returns another node, if it is a live member of the cluster.
-    pub(super) fn peer(&self, instance: InstanceId) -> Option<&Peer> {
-        self.cluster.as_ref()?.peers.get(&instance)
-    }
-
     /// Returns the revocations of tokens, in the form that the verifier enforces.
     pub(super) fn active_revocations(&self) -> Index {
         let active = self.revocations.list.active.all().iter();
@@ -318,39 +277,55 @@ impl ControlPlane {
     fn receive(&mut self, now: Instant, message: ToControlPlane) {
         match message {
             ToControlPlane::UpstreamChanged(change) => {
-                self.on_upstream_changed(&change, Self::on_local_upstream_changed);
-            }
-            ToControlPlane::AgentRestricted(target, restrictions) => {
-                self.precedence.record_restrictions(target, restrictions);
-            }
-            ToControlPlane::AgentDeclared(target, declaration) => {
-                self.precedence.record_declaration(target, declaration);
+                self.update_routing(|routing, cx| routing.on_local_upstream(cx, &change));
             }
             ToControlPlane::Shortcut { endpoint, target, bypassed_node } => {
-                let endpoint = RouteKey::http(endpoint);
-                self.forget_health(&endpoint, target);
-                self.routes.set_shortcut(endpoint.clone(), target, bypassed_node);
-                self.update_shortcut_precedence(&endpoint, target, bypassed_node.is_some());
-                self.clear_suspicion(target);
-                self.has_route_changes = true;
+                let key = RouteKey::http(endpoint);
+                self.update_routing(|routing, cx| {
+                    routing.on_shortcut(cx, &key, target, bypassed_node)
+                });
+            }
+            ToControlPlane::AgentRestricted(target, restrictions) => {
+                self.routing.on_agent_restricted(target, restrictions);
+            }
+            ToControlPlane::AgentDeclared(target, declaration) => {
+                self.routing.on_agent_declared(target, declaration);
             }
             ToControlPlane::AgentState { endpoint, target, state } => {
-                self.on_agent_state(&endpoint, target, state);
+                self.signal(Signal::AgentState(endpoint, target, state));
             }
             ToControlPlane::AgentDistance { endpoint, target, distance } => {
-                self.on_agent_distance(&endpoint, target, distance);
-            }
-            ToControlPlane::Ejection(ejection) => self.record_ejection(ejection),
-            ToControlPlane::LinkLost(instance) => {
-                self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, instance));
-                self.send_to_gossip(gossip::Input::LinkLost(instance));
-                self.broadcast(&ToWorker::LinkLost(instance));
-            }
-            ToControlPlane::LinkSilence { node, is_silent } => {
-                self.on_link_silence(node, is_silent);
+                self.signal(Signal::AgentDistance(endpoint, target, distance));
             }
             ToControlPlane::TunnelSilence { endpoint, target, is_silent } => {
-                self.on_tunnel_silence(&endpoint, target, is_silent);
+                self.signal(Signal::TunnelSilence { endpoint, target, is_silent });
+            }
+            ToControlPlane::LinkSilence { node, is_silent } => {
+                if is_silent {
+                    self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, node));
+                }
+                self.signal(Signal::LinkSilence { node, is_silent });
+            }
+            ToControlPlane::LinkLost(node) => {
+                self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, node));
+                self.send_to_gossip(gossip::Input::LinkLost(node));
+                self.signal(Signal::LinkLost(node));
+            }
+            ToControlPlane::Ejection(ejection) => self.signal(Signal::Ejection(ejection)),
+            ToControlPlane::TargetBusy(target) => self.signal(Signal::Busy(target)),
+            ToControlPlane::SuspectTunnel(target) => {
+                self.update_routing(|routing, _| routing.suspect_tunnel(target));
+            }
+            ToControlPlane::ClearSuspicion(target) => {
+                self.update_routing(|routing, _| routing.clear_suspicion(target));
+                self.resolve_deferred_claims();
+            }
+            ToControlPlane::FindUpstream(call) => {
+                self.update_routing(|routing, cx| routing.find_upstream(cx, call));
+            }
+            ToControlPlane::AskedToMove(endpoints) => self.routing.on_asked_to_move(now, endpoints),
+            ToControlPlane::MoveAgents { worker, since } => {
+                self.update_routing(|routing, _| routing.on_worker_overloaded(now, worker, since));
             }
             ToControlPlane::SyncRequest { worker, conn, bytes } => {
                 self.on_sync_request(worker, conn, bytes);
@@ -369,7 +344,7 @@ impl ControlPlane {
             ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
             ToControlPlane::Rules(rules) => {
                 self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
-                self.update_all_precedence();
+                self.update_routing(Routing::on_file_rules_changed);
             }
             ToControlPlane::ErrorPage(page) => {
                 self.publish_snapshot(|snapshot| snapshot.error_page = page);
@@ -391,7 +366,7 @@ impl ControlPlane {
             }
             ToControlPlane::AgentReturned(endpoint) => {
                 if let Some(evacuation) = &mut self.evacuation {
-                    evacuation.on_agent_returned(now, &self.routes, endpoint);
+                    evacuation.on_agent_returned(now, self.routing.routes(), endpoint);
                 }
             }
             ToControlPlane::WorkerIdle(worker) => {
@@ -404,20 +379,6 @@ impl ControlPlane {
                     .on_worker_closed(cut)
                     .into_iter()
                     .for_each(|all| self.leave_cluster(all));
-            }
-            ToControlPlane::FindUpstream(call) => self.find_upstream(call),
-            ToControlPlane::SuspectTunnel(target) => self.suspect_tunnel(target),
-            ToControlPlane::ClearSuspicion(target) => {
-                self.clear_suspicion(target);
-                self.resolve_deferred_claims();
-            }
-            ToControlPlane::TargetBusy(target) => self.broadcast(&ToWorker::TargetBusy(target)),
-            ToControlPlane::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
-            ToControlPlane::MoveAgents { worker, since } => {
-                if now >= self.move_agents_after {
-                    self.move_agents_after = now + MOVE_AGENTS_INTERVAL;
-                    self.send_to_worker(worker, ToWorker::MoveAgents(since));
-                }
             }
             ToControlPlane::Revoked(extension) => {
                 self.confirmations.extend_revocation(&extension);
@@ -455,6 +416,49 @@ impl ControlPlane {
                 self.send_to_worker(worker, ToWorker::RateReceipts(receipts));
             }
         }
+    }
+
+    fn signal(&mut self, signal: Signal) {
+        self.update_routing(|routing, cx| routing.on_signal(cx, signal));
+    }
+
+    /// Passes an input to the routing, and performs the resulting actions.
+    fn update_routing(&mut self, input: impl FnOnce(&mut Routing, &routing::Context<'_>)) {
+        let now = self.clock.now();
+        let peers = cluster::peers_of(self.cluster.as_ref());
+        let cx = routing::Context { now, config: &self.config, snapshot: &self.snapshot, peers };
+        input(&mut self.routing, &cx);
+        while let Some(action) = self.routing.poll() {
+            match action {
+                routing::Action::Send(worker, message) => self.send_to_worker(worker, message),
+                routing::Action::Broadcast(message) => self.broadcast(&message),
+                routing::Action::Advertise(entry) => self.advertise(entry),
+                routing::Action::Log(event) => self.actions.push_back(Action::Note(event)),
+                routing::Action::Event(event) => self.events.push(event),
+                routing::Action::RouteChanged { change, tunnels, is_online } => {
+                    self.quotas.on_route_changed(&change);
+                    self.send_to_history(HistoryInput::Online(change.key.id.clone(), is_online));
+                    if let Some(evacuation) = &mut self.evacuation {
+                        evacuation.on_route_changed(now, &change.key, &tunnels);
+                    }
+                }
+                routing::Action::TunnelClosed(key) => {
+                    if let Some(evacuation) = &mut self.evacuation {
+                        evacuation.on_tunnel_closed(now, &key);
+                    }
+                }
+                routing::Action::LastUpstreamLost(key) => {
+                    self.traffic.on_last_upstream_lost(now, &key)
+                }
+                routing::Action::SuspicionCleared(worker, conn) => {
+                    self.quotas.resume_counting((worker, conn))
+                }
+            }
+        }
+    }
+
+    fn may_rebalance(&self) -> bool {
+        self.cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving)
     }
 
     fn mark_ready(&mut self) {
@@ -527,7 +531,7 @@ impl Machine for ControlPlane {
         // suspension.
         let due = self.gossip().and_then(Machine::deadline);
         let now = self.clock.advance(now);
-        self.pending_calls.tick(now, due);
+        self.routing.tick(now, due);
         self.traffic.tick(now);
         if self.lifecycle.deadline().is_some_and(|until| until <= now) {
             if let Lifecycle::Closing(_, cut, _) = self.lifecycle {
@@ -556,10 +560,12 @@ impl Machine for ControlPlane {
             }
             self.resolve_deferred_claims();
         }
-        self.rebalance();
+        if self.may_rebalance() {
+            self.update_routing(Routing::rebalance);
+        }
         self.advance_evacuation();
         self.advance_single_drain(|drain| drain.tick(now));
-        self.release_pending_calls();
+        self.routing.release_pending_calls(now);
     }
 
     fn poll(&mut self) -> Option<Action<Message>> {
@@ -573,22 +579,21 @@ impl Machine for ControlPlane {
         }
         // `Done` must be the last action that the driver receives.
         if !self.lifecycle.is_stopped() {
-            self.publish_routes();
+            self.update_routing(|routing, cx| routing.publish_routes(cx.now));
             self.publish_revocations();
             self.advance_evacuation();
-            self.actions.append(&mut self.unrouted_calls);
+            self.update_routing(|routing, _| routing.return_calls());
         }
         self.actions.pop_front()
     }
 
     fn deadline(&self) -> Option<Instant> {
         let cluster = self.cluster.as_ref();
-        let balances = cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving);
         let parts = [
             self.lifecycle.deadline(),
             self.evacuation.as_ref().and_then(Evacuation::deadline),
             self.single_drain.as_ref().map(SingleDrain::deadline),
-            self.pending_calls.deadline(),
+            self.routing.deadline(),
             self.quotas.deadline(),
             self.credential_last_use.deadline(),
             self.records.deadline(),
@@ -598,7 +603,7 @@ impl Machine for ControlPlane {
             self.traffic.deadline(),
             self.usage_ledger.deadline(),
             cluster.and_then(Cluster::deadline),
-            self.rebalancer.deadline().filter(|_| balances),
+            self.routing.rebalance_deadline().filter(|_| self.may_rebalance()),
         ];
         parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_stopped())
     }
@@ -622,7 +627,3 @@ impl Host for ControlPlane {
         self.events.poll()
     }
 }
-
-/// Minimum interval between two rounds of moving agents away from an overloaded worker. Each move
-/// leaves the old tunnel open until its long-running calls finish.
-const MOVE_AGENTS_INTERVAL: core::time::Duration = core::time::Duration::from_mins(10);

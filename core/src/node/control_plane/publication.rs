@@ -34,14 +34,7 @@ impl ControlPlane {
             if is_serving && before.is_pending != registry.is_pending {
                 self.broadcast(&ToWorker::Ready(!registry.is_pending));
             }
-            for rule in registry.rules.changes_since(&before.rules) {
-                self.update_precedence_of(rule);
-            }
-            for key in registry.ports.changes_since(&before.ports) {
-                for port in registry.ports.get(key).into_iter().chain(before.ports.get(key)) {
-                    self.update_precedence_of(port.endpoint.as_str());
-                }
-            }
+            self.update_routing(|routing, cx| routing.on_registry_changed(cx, &before));
         }
     }
 
@@ -49,14 +42,6 @@ impl ControlPlane {
     #[doc(hidden)]
     pub fn is_ready(&self) -> bool {
         matches!(self.lifecycle, Lifecycle::Serving) && !self.snapshot.registry.is_pending
-    }
-
-    /// Sends the routing table to the workers, if it has changed.
-    pub(super) fn publish_routes(&mut self) {
-        if core::mem::take(&mut self.has_route_changes) {
-            self.release_pending_calls();
-            self.broadcast(&ToWorker::Routes(Arc::new(self.routes.clone())));
-        }
     }
 
     /// Returns the message with the changes that the verifier lacks, if there are any. A driver that

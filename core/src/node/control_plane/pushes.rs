@@ -66,7 +66,9 @@ impl ControlPlane {
         let keys = core::mem::take(&mut self.pushes.queued_keys);
         let bodies = self.encode_pushes(&keys);
         let recipients = if bodies.is_empty() { Vec::new() } else { self.push_recipients() };
-        let name = |node: &InstanceId| self.peer(*node).map(|peer| peer.id.clone());
+        let name = |node: &InstanceId| {
+            super::cluster::peers_of(self.cluster.as_ref()).get(node).map(|peer| peer.id.clone())
+        };
         let doubts = Doubts {
             roster: self.roster(),
             unanswered: ungranted.into_iter().flatten().filter_map(name).collect(),

@@ -201,7 +201,7 @@ impl ControlPlane {
                     route.as_ref(),
                     claims.clone(),
                     plain_name_user.clone(),
-                    &self.routes,
+                    self.routing.routes(),
                     registry,
                 );
                 // An agent that lost its network reconnects before its old tunnels time out. So
@@ -211,8 +211,13 @@ impl ControlPlane {
                     && exceeded.limit() != Limit::Node(Quota::AgentConnections)
                     && let Some(route) = route
                     && self.quotas.can_defer()
-                    && self.suspect_other_tunnels(&route, target_of(who))
+                    && self.routing.routes().upstreams(&route).iter().any(|upstream| {
+                        !upstream.place.is_remote() && upstream.place != target_of(who)
+                    })
                 {
+                    self.update_routing(|routing, _| {
+                        routing.suspect_other_tunnels(&route, target_of(who))
+                    });
                     return self.quotas.defer_claim(now, route, who, claims, plain_name_user);
                 }
                 let decision = QuotaDecision::Reservation(conn, result);
@@ -229,9 +234,9 @@ impl ControlPlane {
         let registry = &self.snapshot.registry;
         let decisions = self.quotas.resolve_deferred(
             self.clock.now(),
-            &self.routes,
+            self.routing.routes(),
             registry,
-            &self.suspected_tunnels,
+            self.routing.suspected_tunnels(),
         );
         self.actions.extend(decisions);
     }

@@ -55,7 +55,7 @@ impl ControlPlane {
         } else {
             expected.all_until = Some(now + config.startup_hold);
         }
-        self.pending_calls.expect(expected);
+        self.routing.expect(expected);
         if config.storage.is_some() && config.seeds.is_empty() && !self.is_marked_single() {
             // Without the mark, the next start with seeds merely waits for them.
             _ = self.records.put(Kind::LOCAL, SINGLE_KEY, &[], NEVER_EXPIRES);
@@ -69,7 +69,7 @@ impl ControlPlane {
         let Some(history) = self.history() else { return };
         let until = self.clock.now() + RETURN_WINDOW;
         let deadlines = history.offline_since_outage().into_iter().map(|id| (id, until)).collect();
-        self.pending_calls.expect(ExpectedEndpoints { deadlines, all_until: None });
+        self.routing.expect(ExpectedEndpoints { deadlines, all_until: None });
     }
 
     /// Records that the node has met another node, which may later have newer records.

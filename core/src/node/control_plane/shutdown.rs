@@ -28,7 +28,12 @@ impl ControlPlane {
             self.broadcast(&ToWorker::DrainSingle);
         } else {
             self.evacuation = self.cluster.as_ref().map(|cluster| {
-                Evacuation::new(self.clock.now(), &self.config, &self.routes, &cluster.peers)
+                Evacuation::new(
+                    self.clock.now(),
+                    &self.config,
+                    self.routing.routes(),
+                    &cluster.peers,
+                )
             });
             if self.evacuation.as_ref().is_some_and(Evacuation::is_paced) {
                 self.broadcast(&ToWorker::DeferMoves);
@@ -64,7 +69,7 @@ impl ControlPlane {
                 self.broadcast(&ToWorker::AskAllToMove);
                 break;
             };
-            for upstream in self.routes.upstreams(&endpoint) {
+            for upstream in self.routing.routes().upstreams(&endpoint) {
                 if let Target::Tunnel { worker, conn } = upstream.place {
                     self.actions.push_back(ToWorker::AskToMove(conn).send(worker));
                 }

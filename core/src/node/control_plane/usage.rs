@@ -52,7 +52,7 @@ impl ControlPlane {
     pub(super) fn count_traffic(&mut self, now: Instant, batch: Batch) {
         self.usage_ledger.add(now, self.records.unix_time(), &batch, &self.snapshot.registry);
         let history = self.history.as_deref();
-        self.traffic.add(now, batch, &self.routes, |key| {
+        self.traffic.add(now, batch, self.routing.routes(), |key| {
             history.is_some_and(|history| history.has_gone_offline(&key.id))
         });
         if self.usage_ledger.deadline().is_some() {

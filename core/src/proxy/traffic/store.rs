@@ -87,15 +87,7 @@ impl Store {
 
     /// Remembers an endpoint that has lost its last upstream, so that requests for it are not taken
     /// for requests for an invented name.
-    pub(crate) fn on_upstream_removed(
-        &mut self,
-        now: Instant,
-        endpoint: &RouteKey,
-        routes: &Routes,
-    ) {
-        if !routes.upstreams(endpoint).is_empty() {
-            return;
-        }
+    pub(crate) fn on_last_upstream_lost(&mut self, now: Instant, endpoint: &RouteKey) {
         if self
             .erased_tenants
             .get(endpoint.id.tenant_name())

@@ -139,12 +139,6 @@ impl Cluster {
         }
     }
 
-    /// Iterates over the healthy other nodes.
-    pub(super) fn healthy_peers(&self) -> impl Iterator<Item = InstanceId> {
-        let healthy_peers = |(_, peer): &(&InstanceId, &Peer)| peer.standing == PeerHealth::Alive;
-        self.peers.iter().filter(healthy_peers).map(|(instance, _)| *instance)
-    }
-
     /// Handles a gossip sync request from another node. `by` identifies the worker and connection
     /// that received the request.
     pub(super) fn handle_sync_request(

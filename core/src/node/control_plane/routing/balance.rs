@@ -1,6 +1,7 @@
 //! Rebalancing: decides whether this node holds more than its share of the cluster's upstreams, and
 //! how many of them should move.
 
+use super::table::count_local;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
@@ -83,7 +84,8 @@ impl Rebalancer {
     /// Applies a route change to the routing table, and updates the upstream counts used for
     /// rebalancing.
     pub(super) fn apply_route_change(&mut self, routes: &mut Routes, change: &RouteChange) {
-        let (endpoint, target) = (&change.key, change.target);
+        let endpoint = &change.key;
+        let target = change.target;
         // Returns the weight of the upstream that the change affects, and the number of this node's
         // tunnels for the endpoint. Called before and after the change.
         let count = |routes: &Routes| {
@@ -167,10 +169,12 @@ impl Rebalancer {
         if !too_many && starved.is_none() {
             self.reset_progress();
         } else if self.local_upstreams < self.low_water_mark {
-            (self.low_water_mark, self.ineffective_moves) = (self.local_upstreams, 0);
+            self.low_water_mark = self.local_upstreams;
+            self.ineffective_moves = 0;
         }
         if let Some(filled) = starved.filter(|filled| *filled > self.underloaded_high_water_mark) {
-            (self.underloaded_high_water_mark, self.ineffective_moves) = (filled, 0);
+            self.underloaded_high_water_mark = filled;
+            self.ineffective_moves = 0;
         }
         let gone = |asked: &mut MoveRequest| asked.requested_at + MOVE_TIMEOUT <= now;
         while let Some(asked) = self.pending_moves.pop_front_if(gone) {
@@ -210,8 +214,9 @@ impl Rebalancer {
     }
 
     const fn reset_progress(&mut self) {
-        (self.low_water_mark, self.underloaded_high_water_mark, self.ineffective_moves) =
-            (u64::MAX, 0, 0);
+        self.low_water_mark = u64::MAX;
+        self.underloaded_high_water_mark = 0;
+        self.ineffective_moves = 0;
     }
 
     /// Distributes `count` moves over the workers in proportion to their tunnels, by sampling
@@ -234,12 +239,6 @@ impl Rebalancer {
         }
         dealt
     }
-}
-
-/// Returns how many of an endpoint's upstreams are tunnels of this node.
-pub(super) fn count_local(upstreams: &[Upstream]) -> u32 {
-    let own = upstreams.iter().filter(|upstream| !upstream.place.is_remote()).count();
-    u32::try_from(own).unwrap_or(u32::MAX)
 }
 
 /// Returns the weight of the upstream at `target`, or 0 if there is none.

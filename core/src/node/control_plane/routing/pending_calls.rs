@@ -5,11 +5,10 @@
 //! that would succeed a moment later. A node without peers expects no gossip, so it fails such
 //! calls immediately, unless it has just restarted and expects the endpoint's agent back.
 
-use super::ControlPlane;
-use super::restart::ExpectedEndpoints;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::node::message::{PendingCall, ToWorker};
+use crate::node::control_plane::restart::ExpectedEndpoints;
+use crate::node::message::PendingCall;
 use crate::node::model::fair_shares::FairShares;
 use crate::routing::{Failure, RouteChange, RouteKey, Routes};
 
@@ -153,41 +152,16 @@ impl PendingCalls {
     }
 
     /// Returns until when a call waits for an agent that has not returned since the restart.
-    fn expected_until(&self, now: Instant, call: &PendingCall, routes: &Routes) -> Option<Instant> {
+    pub(super) fn expected_until(
+        &self,
+        now: Instant,
+        call: &PendingCall,
+        routes: &Routes,
+    ) -> Option<Instant> {
         let deadline = self.expected.deadline(now, &call.endpoint.id)?;
         let has_returned = !routes.upstreams(&call.endpoint).is_empty()
             || self.recently_offline.contains_key(&call.endpoint);
         (!has_returned).then_some(deadline)
-    }
-}
-
-impl ControlPlane {
-    /// Handles a call for which a worker has no upstream. The call is returned to the worker after
-    /// the node's current routes, either immediately or after waiting for a route update.
-    pub(super) fn find_upstream(&mut self, call: Box<PendingCall>) {
-        let alone = self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty());
-        let now = self.clock.now();
-        let held = if alone && self.pending_calls.expected_until(now, &call, &self.routes).is_none()
-        {
-            Err(call)
-        } else {
-            self.pending_calls.hold(now, call, &self.routes)
-        };
-        if let Err(call) = held {
-            self.return_to_worker(call);
-        }
-    }
-
-    /// Returns to their workers the held calls that have an upstream or have timed out.
-    pub(super) fn release_pending_calls(&mut self) {
-        for call in self.pending_calls.take_ready(self.clock.now(), &self.routes) {
-            self.return_to_worker(Box::new(call));
-        }
-    }
-
-    fn return_to_worker(&mut self, call: Box<PendingCall>) {
-        let worker = call.call.worker;
-        self.unrouted_calls.push_back(ToWorker::RetryRouting(call).send(worker));
     }
 }
 

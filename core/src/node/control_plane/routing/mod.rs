@@ -1,0 +1,564 @@
+//! Owns the node's routing table, and everything that decides which upstreams are in it.
+//!
+//! **A new routing signal** goes into this part: add a variant to [`Signal`], and handle it in
+//! `health.rs`. The control plane only converts the worker's message or the other node's directory
+//! entry to that variant.
+//!
+//! One input can change several routes, and other parts follow each change. All results therefore
+//! leave in order through one queue of [`Action`]s.
+
+mod balance;
+mod generated_names;
+mod health;
+mod move_retries;
+mod pending_calls;
+mod precedence;
+mod suspicions;
+mod table;
+
+pub(super) use health::Signal;
+pub(super) use table::TunnelCounts;
+
+use super::restart::ExpectedEndpoints;
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::prelude::*;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::cluster::management::Registry;
+use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
+use crate::node::api::node_view::{AgentProtection, EffectiveAccess, UpstreamHealth};
+use crate::node::message::{AgentDeclaration, PendingCall, ToWorker};
+use crate::node::model::config::NodeConfig;
+use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
+use crate::node::model::snapshot::Snapshot;
+use crate::protocols::protection::{AccessReport, Protection};
+use crate::routing::{PeerHealth, Peers, RouteChange, RouteKey, Routes, ShortKey, Target};
+use balance::Rebalancer;
+use health::Health;
+use move_retries::MoveRetries;
+use pending_calls::PendingCalls;
+use precedence::{Change, Precedence};
+use suspicions::Suspicions;
+use table::{Table, count_local};
+
+/// The routes of a node, and the state from which they result.
+#[derive(Debug)]
+pub(super) struct Routing {
+    table: Table,
+    health: Health,
+    suspicions: Suspicions,
+    precedence: Precedence,
+    /// Calls that are held because an upstream for them may appear soon.
+    pending_calls: PendingCalls,
+    /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
+    /// latest routes have been sent.
+    unrouted_calls: VecDeque<Box<PendingCall>>,
+    rebalancer: Rebalancer,
+    move_retries: MoveRetries,
+    /// The earliest time at which an overloaded worker may move agents again.
+    move_agents_after: Instant,
+    actions: Actions,
+}
+
+/// The data that [`Routing`] reads.
+pub(super) struct Context<'a> {
+    pub(super) now: Instant,
+    pub(super) config: &'a NodeConfig,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) peers: &'a Peers,
+}
+
+/// An output of [`Routing`].
+#[derive(Debug)]
+pub(super) enum Action {
+    Send(WorkerId, ToWorker),
+    Broadcast(ToWorker),
+    /// Change an entry in this node's gossip directory.
+    Advertise(DirectoryEntry),
+    Log(LogEvent),
+    Event(Event),
+    /// A route has changed. The other fields describe its endpoint right after that change.
+    RouteChanged {
+        change: RouteChange,
+        tunnels: TunnelCounts,
+        /// Whether the endpoint has an upstream for any protocol.
+        is_online: bool,
+    },
+    /// A local tunnel of this endpoint is about to leave the routes.
+    TunnelClosed(RouteKey),
+    /// This endpoint has lost its last upstream, for a reason other than a standby.
+    LastUpstreamLost(RouteKey),
+    /// This tunnel has responded or closed.
+    SuspicionCleared(WorkerId, ConnId),
+}
+
+type Actions = VecDeque<Action>;
+
+impl Routing {
+    pub(super) fn new(config: &NodeConfig, seed: &Seed) -> Self {
+        let rng = seed.fork("balance").into_rng();
+        Self {
+            table: Table::default(),
+            health: Health::default(),
+            suspicions: Suspicions::default(),
+            precedence: Precedence::default(),
+            pending_calls: PendingCalls::default(),
+            unrouted_calls: VecDeque::new(),
+            rebalancer: Rebalancer::new(config.rebalance, config.workers, rng),
+            move_retries: MoveRetries::default(),
+            move_agents_after: Instant::ZERO,
+            actions: Actions::new(),
+        }
+    }
+
+    /// Handles the addition or removal of a local upstream.
+    pub(super) fn on_local_upstream(&mut self, cx: &Context<'_>, change: &RouteChange) {
+        self.change_upstream(cx, change, Self::apply_local_change);
+    }
+
+    /// Handles the addition or removal of another node's upstream.
+    pub(super) fn on_remote_upstream(&mut self, cx: &Context<'_>, change: &RouteChange) {
+        self.change_upstream(cx, change, Self::apply_remote_change);
+    }
+
+    /// Handles a shortcut that has opened or, without a `bypassed_node`, has closed.
+    pub(super) fn on_shortcut(
+        &mut self,
+        cx: &Context<'_>,
+        key: &RouteKey,
+        target: Target,
+        bypassed_node: Option<InstanceId>,
+    ) {
+        self.health.forget(key, target, &mut self.table, &mut self.actions);
+        self.table.edit().set_shortcut(key.clone(), target, bypassed_node);
+        if bypassed_node.is_none() {
+            self.precedence.on_shortcut_closed(key, target);
+        }
+        self.review_precedence(cx, key);
+        self.clear_suspicion(target);
+    }
+
+    pub(super) fn on_signal(&mut self, cx: &Context<'_>, signal: Signal) {
+        self.health.handle(cx, signal, &mut self.table, &mut self.actions);
+    }
+
+    /// Makes the workers ping a tunnel and avoid it until it responds.
+    pub(super) fn suspect_tunnel(&mut self, target: Target) {
+        self.suspicions.suspect(target, &mut self.actions);
+    }
+
+    /// Suspects the local tunnels of `endpoint`, other than `new`.
+    pub(super) fn suspect_other_tunnels(&mut self, endpoint: &RouteKey, new: Target) {
+        self.suspicions.suspect_others(self.table.routes(), endpoint, new, &mut self.actions);
+    }
+
+    /// Handles a tunnel that has responded or closed.
+    pub(super) fn clear_suspicion(&mut self, target: Target) {
+        self.suspicions.clear(target, &mut self.actions);
+    }
+
+    pub(super) fn on_agent_declared(&mut self, target: Target, declaration: AgentDeclaration) {
+        self.precedence.record_declaration(target, declaration);
+    }
+
+    pub(super) fn on_agent_restricted(&mut self, target: Target, restrictions: u16) {
+        self.precedence.record_restrictions(target, restrictions);
+    }
+
+    /// Handles a change of the protection that another node advertises for an endpoint.
+    pub(super) fn on_peer_protection(
+        &mut self,
+        cx: &Context<'_>,
+        key: ShortKey,
+        node: InstanceId,
+        level: Option<Protection>,
+    ) {
+        let key = self.precedence.on_peer_protection(key, node, level);
+        self.review_precedence(cx, &key);
+    }
+
+    /// Handles a change of another node's claim on a generated name.
+    pub(super) fn on_peer_claim(
+        &mut self,
+        cx: &Context<'_>,
+        node: InstanceId,
+        claim: NameClaim,
+        is_set: bool,
+    ) {
+        if let Some(key) = self.precedence.on_peer_claim(node, claim, is_set) {
+            self.review_precedence(cx, &key);
+        }
+    }
+
+    /// Updates the agents' reports after the rules in the endpoints file have changed.
+    pub(super) fn on_file_rules_changed(&mut self, cx: &Context<'_>) {
+        for key in self.precedence.keys_of_agents() {
+            self.review_precedence(cx, &key);
+        }
+    }
+
+    /// Updates the agents' reports for the managed rules and ports that differ from `before`.
+    pub(super) fn on_registry_changed(&mut self, cx: &Context<'_>, before: &Registry) {
+        let registry = &cx.snapshot.registry;
+        for rule in registry.rules.changes_since(&before.rules) {
+            self.review_rule(cx, rule);
+        }
+        for key in registry.ports.changes_since(&before.ports) {
+            for port in registry.ports.get(key).into_iter().chain(before.ports.get(key)) {
+                self.review_rule(cx, port.endpoint.as_str());
+            }
+        }
+    }
+
+    pub(super) fn on_peers_changed(&mut self, now: Instant, peers: &Peers) {
+        self.rebalancer.set_peers(now, peers.keys().copied().collect());
+    }
+
+    /// Asks agents to move if this node holds well over its share of the upstreams.
+    pub(super) fn rebalance(&mut self, cx: &Context<'_>) {
+        let healthy = cx.peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
+        let healthy = healthy.map(|(instance, _)| *instance);
+        let Some(surplus) = self.rebalancer.check_balance(cx.now, healthy) else { return };
+        if surplus.starts_round {
+            let event =
+                LogEvent::Rebalancing { held: surplus.local_upstreams, share: surplus.fair_share };
+            self.actions.push_back(Action::Log(event));
+        }
+        let workers = (0..cx.config.workers).map(WorkerId).zip(surplus.moves_per_worker);
+        for (worker, count) in workers.filter(|(_, count)| *count > 0) {
+            self.actions.push_back(Action::Send(worker, ToWorker::ShedAgents(count)));
+        }
+    }
+
+    /// Records that a worker has asked an agent of each of these endpoints to move.
+    pub(super) fn on_asked_to_move(&mut self, now: Instant, endpoints: Vec<RouteKey>) {
+        self.move_retries.extend(now, endpoints);
+    }
+
+    /// Lets an overloaded worker move the agents that have been active `since` some time, unless
+    /// any worker has done so recently.
+    pub(super) fn on_worker_overloaded(&mut self, now: Instant, worker: WorkerId, since: Instant) {
+        if now >= self.move_agents_after {
+            self.move_agents_after = now + MOVE_AGENTS_INTERVAL;
+            self.actions.push_back(Action::Send(worker, ToWorker::MoveAgents(since)));
+        }
+    }
+
+    /// Makes calls wait for the agents that a restart has disconnected.
+    pub(super) fn expect(&mut self, endpoints: ExpectedEndpoints) {
+        self.pending_calls.expect(endpoints);
+    }
+
+    /// Handles a call for which a worker has no upstream. The call is returned to the worker after
+    /// the node's current routes, either immediately or after waiting for a route update.
+    pub(super) fn find_upstream(&mut self, cx: &Context<'_>, call: Box<PendingCall>) {
+        let routes = self.table.routes();
+        if cx.peers.is_empty() && self.pending_calls.expected_until(cx.now, &call, routes).is_none()
+        {
+            self.unrouted_calls.push_back(call);
+        } else if let Err(call) = self.pending_calls.hold(cx.now, call, routes) {
+            self.unrouted_calls.push_back(call);
+        }
+    }
+
+    /// Removes expired state. If `now` is long after `due`, the process has been suspended.
+    pub(super) fn tick(&mut self, now: Instant, due: Option<Instant>) {
+        self.pending_calls.tick(now, due);
+    }
+
+    /// Stops holding the calls that have an upstream or have timed out.
+    pub(super) fn release_pending_calls(&mut self, now: Instant) {
+        let ready = self.pending_calls.take_ready(now, self.table.routes());
+        self.unrouted_calls.extend(ready.into_iter().map(Box::new));
+    }
+
+    /// Sends the routing table to the workers, if it has changed.
+    pub(super) fn publish_routes(&mut self, now: Instant) {
+        if self.table.take_changes() {
+            self.release_pending_calls(now);
+            let routes = Arc::new(self.table.routes().clone());
+            self.actions.push_back(Action::Broadcast(ToWorker::Routes(routes)));
+        }
+    }
+
+    /// Returns the calls that are no longer held to their workers. Publish the routes first.
+    pub(super) fn return_calls(&mut self) {
+        while let Some(call) = self.unrouted_calls.pop_front() {
+            self.actions.push_back(Action::Send(call.call.worker, ToWorker::RetryRouting(call)));
+        }
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Returns when a held call times out.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.pending_calls.deadline()
+    }
+
+    /// Returns when to call [`Self::rebalance`].
+    pub(super) fn rebalance_deadline(&self) -> Option<Instant> {
+        self.rebalancer.deadline()
+    }
+
+    pub(super) const fn routes(&self) -> &Routes {
+        self.table.routes()
+    }
+
+    /// Returns the tunnels that may be dead and have not yet answered a ping.
+    pub(super) const fn suspected_tunnels(&self) -> &BTreeSet<Target> {
+        self.suspicions.targets()
+    }
+
+    pub(super) const fn health(&self) -> &dyn UpstreamHealth {
+        &self.health
+    }
+
+    pub(super) const fn agents(&self) -> &dyn AgentProtection {
+        &self.precedence
+    }
+
+    /// Adds or removes an upstream with `apply`, and then reviews the endpoint's other targets.
+    fn change_upstream(
+        &mut self,
+        cx: &Context<'_>,
+        change: &RouteChange,
+        apply: fn(&mut Self, Instant, &RouteChange),
+    ) {
+        let is_replica = self.precedence.on_upstream_changed(change, self.table.routes());
+        apply(self, cx.now, change);
+        if is_replica {
+            let report = AccessReport { shared: true, ..AccessReport::default() };
+            self.report_access(cx, &change.key, &[change.target], report);
+        } else {
+            self.review_precedence(cx, &change.key);
+        }
+    }
+
+    fn apply_local_change(&mut self, now: Instant, change: &RouteChange) {
+        let RouteChange { ref key, target, weight } = *change;
+        if weight.is_some() {
+            self.suspect_other_tunnels(key, target);
+            self.suspicions.suspect_substitutes(self.table.routes(), key, &mut self.actions);
+            if let Target::Tunnel { worker, conn } = target
+                && self.move_retries.should_retry(now, key)
+            {
+                self.actions.push_back(Action::Send(worker, ToWorker::AskToMove(conn)));
+            }
+        } else {
+            self.clear_suspicion(target);
+            self.actions.push_back(Action::TunnelClosed(key.clone()));
+        }
+        self.apply_change(now, change);
+        let routes = self.table.routes();
+        let entry = DirectoryEntry::Route(key.clone(), count_local(routes.upstreams(key)));
+        self.actions.push_back(Action::Advertise(entry));
+        if !routes.availability(key).is_fully_responsive() || routes.agent_distances(key).is_some()
+        {
+            health::advertise_tunnel_states(key, &self.table, &mut self.actions);
+        }
+    }
+
+    fn apply_remote_change(&mut self, now: Instant, change: &RouteChange) {
+        let RouteChange { ref key, target, weight } = *change;
+        self.suspicions.suspect_substitutes(self.table.routes(), key, &mut self.actions);
+        let mut known = self.table.routes().upstreams(key).iter();
+        if weight.is_some_and(|new| !known.any(|old| old.place == target && old.weight >= new)) {
+            self.suspect_other_tunnels(key, target);
+        }
+        self.apply_change(now, change);
+    }
+
+    fn apply_change(&mut self, now: Instant, change: &RouteChange) {
+        let RouteChange { ref key, target, weight } = *change;
+        self.rebalancer.apply_route_change(self.table.edit(), change);
+        let routes = self.table.routes();
+        let keys = RouteKey::for_all_protocols(&key.id);
+        self.actions.push_back(Action::RouteChanged {
+            change: change.clone(),
+            tunnels: TunnelCounts::new(routes, key),
+            is_online: keys.iter().any(|key| !routes.upstreams(key).is_empty()),
+        });
+        self.health.forget_failure(ShortKey::from_route_key(key), target);
+        if weight.is_none() && !self.precedence.is_standby(key, target) {
+            self.health.forget(key, target, &mut self.table, &mut self.actions);
+            if self.table.routes().upstreams(key).is_empty() {
+                self.actions.push_back(Action::LastUpstreamLost(key.clone()));
+            }
+        }
+        self.pending_calls.on_route_changed(now, change, self.table.routes());
+        self.rebalancer.schedule_check(now);
+    }
+
+    fn review_rule(&mut self, cx: &Context<'_>, rule: &str) {
+        for key in self.precedence.keys_under_rule(rule) {
+            self.review_precedence(cx, &key);
+        }
+    }
+
+    /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
+    /// so they never see a new target that has to yield.
+    fn review_precedence(&mut self, cx: &Context<'_>, key: &RouteKey) {
+        let review = self.precedence.review(key, self.table.routes());
+        for change in review.changes {
+            match change {
+                Change::Advertise(entry) => self.actions.push_back(Action::Advertise(entry)),
+                Change::Upstream(change) if change.target.is_remote() => {
+                    self.apply_change(cx.now, &change)
+                }
+                Change::Upstream(change) => self.apply_local_change(cx.now, &change),
+                Change::Shortcut(target, bypassed_node) => {
+                    self.table.edit().set_shortcut(key.clone(), target, bypassed_node);
+                }
+            }
+        }
+        if let Some((upstreams, report)) = review.report {
+            self.report_access(cx, key, &upstreams, report);
+        }
+    }
+
+    fn report_access(
+        &mut self,
+        cx: &Context<'_>,
+        key: &RouteKey,
+        upstreams: &[Target],
+        mut report: AccessReport,
+    ) {
+        let access = EffectiveAccess::new(cx.config, cx.snapshot, self.routes(), self.agents());
+        report.restrictions = access.restrictions(key);
+        self.precedence.report_access(key, upstreams, report, &mut self.actions);
+    }
+}
+
+/// Minimum interval between two rounds of moving agents away from an overloaded worker. Each move
+/// leaves the old tunnel open until its long-running calls finish.
+const MOVE_AGENTS_INTERVAL: Duration = Duration::from_mins(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::id::{ConnIds, Side};
+    use crate::interface::event::EjectionCause;
+    use crate::protocols::protection::SharingTerms;
+    use crate::routing::{AgentState, EjectionChange};
+
+    /// The routing of a node with one worker and one endpoint.
+    struct Node {
+        routing: Routing,
+        config: NodeConfig,
+        conns: ConnIds,
+    }
+
+    impl Node {
+        fn new() -> Self {
+            let config = NodeConfig::minimal();
+            let routing = Routing::new(&config, &Seed::from_u64(1));
+            Self { routing, config, conns: ConnIds::new(Side::Accepted) }
+        }
+
+        fn run(&mut self, input: impl FnOnce(&mut Routing, &Context<'_>)) -> Vec<Action> {
+            let snapshot = Snapshot::initial(&self.config);
+            let peers = Peers::new();
+            let cx = Context {
+                now: Instant::ZERO,
+                config: &self.config,
+                snapshot: &snapshot,
+                peers: &peers,
+            };
+            input(&mut self.routing, &cx);
+            core::iter::from_fn(|| self.routing.poll()).collect()
+        }
+
+        fn connect(&mut self, protection: Protection) -> Target {
+            let target = Target::Tunnel { worker: WorkerId(0), conn: self.conns.issue() };
+            let declaration = AgentDeclaration {
+                key: key(),
+                protection,
+                restrictions: 0,
+                sharing: SharingTerms::default(),
+                instance: None,
+                wants_access_reports: false,
+            };
+            self.routing.on_agent_declared(target, declaration);
+            self.set_weight(target, Some(1));
+            target
+        }
+
+        fn set_weight(&mut self, target: Target, weight: Option<u32>) -> Vec<Action> {
+            let change = RouteChange { key: key(), target, weight };
+            self.run(|routing, cx| routing.on_local_upstream(cx, &change))
+        }
+
+        fn signal(&mut self, signal: Signal) -> Vec<Action> {
+            self.run(|routing, cx| routing.on_signal(cx, signal))
+        }
+
+        fn upstreams(&self) -> Vec<Target> {
+            self.routing.routes().upstreams(&key()).iter().map(|upstream| upstream.place).collect()
+        }
+    }
+
+    fn key() -> RouteKey {
+        "shop".parse().unwrap()
+    }
+
+    #[test]
+    fn open_agent_is_on_standby_while_a_protected_agent_serves() {
+        let mut node = Node::new();
+        let open = node.connect(Protection::Yield);
+        let protected = node.connect(Protection::Password);
+        assert_eq!(node.upstreams(), [protected]);
+        node.set_weight(protected, None);
+        assert_eq!(node.upstreams(), [open]);
+    }
+
+    #[test]
+    fn new_tunnel_makes_the_older_ones_suspect_until_they_respond() {
+        let mut node = Node::new();
+        let old = node.connect(Protection::Unspecified);
+        node.connect(Protection::Unspecified);
+        assert_eq!(*node.routing.suspected_tunnels(), [old].into());
+        let actions = node.run(|routing, _| routing.clear_suspicion(old));
+        assert!(matches!(actions[0], Action::Broadcast(ToWorker::ClearSuspicion(_))));
+        assert!(node.routing.suspected_tunnels().is_empty());
+    }
+
+    #[test]
+    fn paused_agent_is_advertised_as_unavailable_until_its_tunnel_closes() {
+        let available = |actions: Vec<Action>| {
+            actions.into_iter().rev().find_map(|action| {
+                let Action::Advertise(DirectoryEntry::Available(_, count)) = action else {
+                    return None;
+                };
+                Some(count)
+            })
+        };
+        let mut node = Node::new();
+        let tunnel = node.connect(Protection::Unspecified);
+        let paused = node.signal(Signal::AgentState(key(), tunnel, AgentState::Paused));
+        assert_eq!(available(paused), Some(Some(0)));
+        assert_eq!(available(node.set_weight(tunnel, None)), Some(None));
+    }
+
+    #[test]
+    fn renewed_ejection_is_reported_once() {
+        let mut node = Node::new();
+        let target = node.connect(Protection::Unspecified);
+        let change = EjectionChange { endpoint: key(), target, cause: Some(EjectionCause::Errors) };
+        let first = node.signal(Signal::Ejection(change.clone()));
+        assert!(matches!(first[..], [Action::Event(Event::UpstreamEjected { .. })]));
+        assert!(node.signal(Signal::Ejection(change)).is_empty());
+    }
+
+    #[test]
+    fn several_changes_are_published_once() {
+        let mut node = Node::new();
+        node.connect(Protection::Unspecified);
+        node.connect(Protection::Unspecified);
+        let first = node.run(|routing, cx| routing.publish_routes(cx.now));
+        assert!(matches!(first[..], [Action::Broadcast(ToWorker::Routes(_))]));
+        assert!(node.run(|routing, cx| routing.publish_routes(cx.now)).is_empty());
+    }
+}
