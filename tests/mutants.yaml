@@ -610,7 +610,7 @@
   replace: "self.awaits_agents &= waits;"
   killed-by: { tests: [simulator::fleet] }
 - name: drain-waits-although-all-nodes-stop
-  file: core/src/node/control_plane/evacuation.rs
+  file: core/src/node/control_plane/lifecycle/evacuation.rs
   find: "(Duration::ZERO, StrandedCause::NoOtherNode)"
   replace: "(STALL_TIMEOUT, StrandedCause::NoOtherNode)"
   killed-by: { tests: [simulator::fleet] }
@@ -645,12 +645,12 @@
   replace: if self.admission.mark_draining() && self.stage.is_closed() {
   killed-by: { tests: [server::drain] }
 - name: drain-aborts-calls-after-its-delay
-  file: core/src/node/control_plane/shutdown.rs
-  find: self.clock.now() + self.config.grace_period
-  replace: self.clock.now() + self.config.drain_delay
+  file: core/src/node/control_plane/lifecycle/mod.rs
+  find: cx.now + self.config.grace_period
+  replace: cx.now + self.config.drain_delay
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-every-worker
-  file: core/src/node/control_plane/lifecycle.rs
+  file: core/src/node/control_plane/lifecycle/mod.rs
   find: drain.busy_workers.is_empty()
   replace: drain.busy_workers.len() < 2
   killed-by: { tests: [server::drain] }
@@ -660,9 +660,9 @@
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: single-server-drains-like-a-cluster-node
-  file: core/src/node/control_plane/shutdown.rs
-  find: let is_single = self.is_single_server();
-  replace: let is_single = self.is_single_server() && self.workers == 0;
+  file: core/src/node/control_plane/lifecycle/mod.rs
+  find: let is_single = self.config.is_single_server(cx.peers);
+  replace: let is_single = self.config.is_single_server(cx.peers) && self.config.workers == 0;
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
   file: core/src/node/control_plane/restart.rs
@@ -675,9 +675,9 @@
   replace: if config.seeds.is_empty() {
   killed-by: { tests: [e2e::restart] }
 - name: drain-ignores-the-grace-period
-  file: core/src/node/control_plane/shutdown.rs
-  find: self.clock.now() + self.config.grace_period
-  replace: self.clock.now() + self.config.grace_period * 100
+  file: core/src/node/control_plane/lifecycle/mod.rs
+  find: cx.now + self.config.grace_period
+  replace: cx.now + self.config.grace_period * 100
   killed-by: { tests: [server::drain] }
 - name: draining-node-stops-answering-sync-requests
   file: core/src/node/worker/lifecycle/mod.rs

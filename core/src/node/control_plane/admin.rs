@@ -2,7 +2,6 @@
 //! cluster.
 
 use super::ControlPlane;
-use super::Lifecycle;
 use super::cluster::peers_of;
 use super::peer_request::Purpose;
 use crate::basics::machine::Machine as _;
@@ -12,7 +11,7 @@ use crate::node::api::admin::queries::{Action, Input};
 use crate::node::api::admin::{Operation, Request, RequestId, Response};
 use crate::node::api::cluster_query::response::MissingNodes;
 use crate::node::api::cluster_query::{Context, Job};
-use crate::node::api::node_view::{ClusterView, NodeView, Readiness};
+use crate::node::api::node_view::{ClusterView, NodeView};
 use crate::node::message::ToWorker;
 use crate::node::model::status::Query;
 use crate::routing::Peers;
@@ -111,14 +110,7 @@ impl ControlPlane {
     }
 
     fn view(&self) -> NodeView<'_> {
-        let readiness = match self.lifecycle {
-            _ if self.is_ready() => Readiness::Ready,
-            Lifecycle::Joining | Lifecycle::Serving => Readiness::Starting,
-            Lifecycle::Draining(_)
-            | Lifecycle::Closing(..)
-            | Lifecycle::Leaving(_)
-            | Lifecycle::Stopped => Readiness::Draining,
-        };
+        let readiness = self.lifecycle.readiness(self.snapshot.registry.is_pending);
         NodeView {
             now: self.clock.now(),
             config: &self.config,

@@ -1,8 +1,8 @@
 //! Decides when a node that started without records has those of its cluster
 //! (`spec/objects.md#nodes-that-start-empty`).
 
+use super::ControlPlane;
 use super::cluster::Cluster;
-use super::{ControlPlane, Lifecycle};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::Member;
@@ -101,7 +101,7 @@ impl ControlPlane {
             .peers
             .keys()
             .all(|node| self.bootstrap.peers.get(node) == Some(&BootstrapStage::SeedsAnswered));
-        let has_joined = matches!(self.lifecycle, Lifecycle::Serving) && self.records.is_synced();
+        let has_joined = self.lifecycle.is_serving() && self.records.is_synced();
         if is_new_cluster && has_joined {
             BootstrapStage::Established
         } else {
@@ -117,7 +117,7 @@ impl ControlPlane {
     /// Explains why the node may lack the cluster's rules, unless it has them or is copying them.
     pub(in crate::node) fn missing_rules_warning(&self) -> Option<String> {
         let is_waiting = !self.bootstrap.is_established() && !self.bootstrap.has_established_peer();
-        if !is_waiting || !matches!(self.lifecycle, Lifecycle::Serving) {
+        if !is_waiting || !self.lifecycle.is_serving() {
             return None;
         }
         let cluster = self.cluster.as_ref()?;

@@ -36,9 +36,7 @@ impl ControlPlane {
         if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
             let peers = Arc::new(cluster.peers.clone());
             self.routing.on_peers_changed(self.clock.now(), &peers);
-            if let Some(evacuation) = &mut self.evacuation {
-                evacuation.set_peers(self.clock.now(), self.routing.routes(), &peers);
-            }
+            self.update_lifecycle(Lifecycle::on_peers_changed);
             self.broadcast(&ToWorker::Peers(peers));
             let me = &self.config.node_id;
             self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
@@ -79,15 +77,11 @@ impl ControlPlane {
                 self.events.push(HostEvent::NodeIdTakenOver { node, previous, successor });
             }
             Event::Ready => self.mark_ready(),
-            // A duplicate node ID normally stops the node immediately. A draining node is about to
-            // exit anyway, so let its calls finish.
-            Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
-            Event::DuplicateId | Event::JoinFailed => self.close_all(),
-            Event::Left => {
-                if let Lifecycle::Leaving(cut) = self.lifecycle {
-                    self.finish_shutdown(cut);
-                }
+            Event::DuplicateId => {
+                self.update_lifecycle(|lifecycle, cx| lifecycle.on_duplicate_id(cx.now))
             }
+            Event::JoinFailed => self.update_lifecycle(|lifecycle, cx| lifecycle.close_all(cx.now)),
+            Event::Left => self.update_lifecycle(|lifecycle, _| lifecycle.on_left()),
         }
     }
 

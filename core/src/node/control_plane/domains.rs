@@ -1,6 +1,6 @@
 //! Connects the checks of custom domains to the driver and to the ACME client.
 
-use super::{ControlPlane, Lifecycle};
+use super::ControlPlane;
 use crate::node::api::domains::DomainRecords;
 use crate::node::message::DriverRequest;
 
@@ -23,7 +23,7 @@ impl ControlPlane {
 
     /// Updates the status of domains after a report of the ACME client.
     pub(super) fn update_domain_certificates(&mut self) {
-        let is_shared = self.peer_count() > 0 && !matches!(self.lifecycle, Lifecycle::Joining);
+        let is_shared = self.peer_count() > 0 && !self.lifecycle.is_joining();
         if let Some(management) = &mut self.management {
             management.on_certificates(self.clock.now(), (&self.acme.report, is_shared));
         }

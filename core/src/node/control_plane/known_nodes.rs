@@ -1,7 +1,7 @@
 //! Keeps the records of departed nodes true, and warns when missing nodes make a read uncertain
 //! (`spec/known-nodes.md`).
 
-use super::{ControlPlane, Lifecycle};
+use super::ControlPlane;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::departures;
@@ -20,7 +20,7 @@ impl ControlPlane {
 
     /// Tells the workers when this node has lost or regained contact with all other nodes.
     pub(super) fn publish_cut_off(&mut self) {
-        let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
+        let is_serving = self.lifecycle.is_serving();
         let Some(cluster) = self.cluster.as_ref().filter(|_| is_serving) else { return };
         // A node that has just regained contact still lacks the routes of the other nodes.
         let is_rejoining = self.snapshot.is_cut_off && self.is_catching_up();
@@ -45,7 +45,7 @@ impl ControlPlane {
         // A node with a watermark has been running, or has crashed, without this node noticing.
         let watermark = Watermark::record_at(&self.records, &addr.to_string());
         if watermark.is_some_and(|record| record.value.is_some())
-            && matches!(self.lifecycle, Lifecycle::Serving)
+            && self.lifecycle.is_serving()
             && let Some(cluster) = &mut self.cluster
         {
             cluster.reunited_at = Some(self.clock.now());

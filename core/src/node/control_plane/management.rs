@@ -2,7 +2,7 @@
 
 use super::confirmations::Outcome;
 use super::peer_request::Purpose;
-use super::{ControlPlane, Lifecycle, write_lock};
+use super::{ControlPlane, write_lock};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -106,7 +106,7 @@ impl ControlPlane {
                 .has_protected_agent(key)
             },
             revocations: &self.revocations.list.active,
-            is_joining: matches!(self.lifecycle, Lifecycle::Joining),
+            is_joining: self.lifecycle.is_joining(),
             oldest_version,
             has_unreachable_nodes: !is_granted || !roster.is_complete(),
             roster: &roster,
@@ -163,7 +163,7 @@ impl ControlPlane {
         self.advance_bootstrap();
         let awaits_rules = self.awaits_rules();
         let Some(management) = &mut self.management else { return };
-        let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+        let is_joining = self.lifecycle.is_joining();
         management.update_readiness(is_joining, awaits_rules, &self.records);
         self.publish_registry();
         while let Some(action) = self.management.as_mut().and_then(Management::poll) {

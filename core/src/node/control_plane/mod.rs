@@ -19,12 +19,10 @@ mod cluster;
 mod cluster_events;
 mod confirmations;
 mod domains;
-mod evacuation;
 mod history;
 mod known_nodes;
 mod lifecycle;
 mod management;
-mod move_pacer;
 mod peer_request;
 mod plain_names;
 mod ports;
@@ -37,10 +35,10 @@ mod restart;
 pub(crate) mod revocations;
 mod routing;
 mod seeds;
-mod shutdown;
-mod single_drain;
 mod tenant_quotas;
 mod tenants;
+#[cfg(test)]
+mod test_kit;
 mod usage;
 mod watchdog;
 mod write_lock;
@@ -54,30 +52,26 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::varint::to_usize;
 use crate::cluster::history::{History, Input as HistoryInput};
 use crate::cluster::management::port::BindFailures;
 use crate::cluster::management::usage::Ledger;
 use crate::cluster::{gossip, records};
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
-use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::TenantRateLimiter;
 use crate::node::api::admin::queries::{self, Queries};
 use crate::node::api::management::{LastUse, Management};
-use crate::node::message::{Message, ToControlPlane, ToWorker};
+use crate::node::message::{DriverRequest, Message, ToControlPlane, ToWorker};
 use crate::node::model::clocks::{Clocks, SkewLog};
 use crate::node::model::config::{ConfigError, NodeConfig};
 use crate::node::model::snapshot::Snapshot;
 use crate::proxy::traffic::Counts;
 use crate::routing::{RouteKey, Routes};
 use cluster::Cluster;
-use evacuation::Evacuation;
 use lifecycle::Lifecycle;
 use quotas::Quotas;
 use revocations::{Input as RevocationsInput, Revocations};
 use routing::{Routing, Signal};
-use single_drain::SingleDrain;
 
 /// The control plane of a node.
 ///
@@ -118,10 +112,6 @@ pub struct ControlPlane {
     api_rate_limiter: TenantRateLimiter,
     quotas: Quotas,
     lifecycle: Lifecycle,
-    /// The agents' moves to other nodes, while a member of a cluster drains.
-    evacuation: Option<Evacuation>,
-    /// Present while a single server drains with open ports.
-    single_drain: Option<SingleDrain>,
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
@@ -190,9 +180,7 @@ impl ControlPlane {
             credential_last_use: LastUse::default(),
             api_rate_limiter: TenantRateLimiter::default(),
             quotas: Quotas::new(Arc::clone(&shared)),
-            lifecycle: Lifecycle::Joining,
-            evacuation: None,
-            single_drain: None,
+            lifecycle: Lifecycle::new(Arc::clone(&shared)),
             cluster: config.gossip.clone().map(join),
             clock: Monotonic::starting_at(now),
             skew_log: SkewLog::default(),
@@ -356,29 +344,21 @@ impl ControlPlane {
             ToControlPlane::ConfigDigest(key, digest) => {
                 _ = self.config_digests.insert(key, digest);
             }
-            ToControlPlane::Drain => self.drain(),
+            ToControlPlane::Drain => self.update_lifecycle(Lifecycle::drain),
             ToControlPlane::Draining(calls) => {
-                let total = self.lifecycle.add_worker_calls(calls).map(to_usize);
-                self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
+                self.update_lifecycle(|lifecycle, _| lifecycle.on_worker_draining(calls));
             }
             ToControlPlane::Activity(activity) => {
-                self.advance_single_drain(|drain| drain.on_activity(now, activity));
+                self.update_lifecycle(|lifecycle, _| lifecycle.on_activity(now, activity));
             }
             ToControlPlane::AgentReturned(endpoint) => {
-                if let Some(evacuation) = &mut self.evacuation {
-                    evacuation.on_agent_returned(now, self.routing.routes(), endpoint);
-                }
+                self.update_lifecycle(|lifecycle, cx| lifecycle.on_agent_returned(cx, endpoint));
             }
             ToControlPlane::WorkerIdle(worker) => {
-                if self.lifecycle.on_worker_idle(worker) {
-                    self.close_all();
-                }
+                self.update_lifecycle(|lifecycle, _| lifecycle.on_worker_idle(now, worker));
             }
-            ToControlPlane::Closed(cut) => {
-                self.lifecycle
-                    .on_worker_closed(cut)
-                    .into_iter()
-                    .for_each(|all| self.leave_cluster(all));
+            ToControlPlane::Closed(calls) => {
+                self.update_lifecycle(|lifecycle, _| lifecycle.on_worker_closed(calls));
             }
             ToControlPlane::Revoked(extension) => {
                 self.confirmations.extend_revocation(&extension);
@@ -438,14 +418,10 @@ impl ControlPlane {
                 routing::Action::RouteChanged { change, tunnels, is_online } => {
                     self.quotas.on_route_changed(&change);
                     self.send_to_history(HistoryInput::Online(change.key.id.clone(), is_online));
-                    if let Some(evacuation) = &mut self.evacuation {
-                        evacuation.on_route_changed(now, &change.key, &tunnels);
-                    }
+                    self.lifecycle.on_route_changed(now, &change.key, &tunnels);
                 }
                 routing::Action::TunnelClosed(key) => {
-                    if let Some(evacuation) = &mut self.evacuation {
-                        evacuation.on_tunnel_closed(now, &key);
-                    }
+                    self.lifecycle.on_tunnel_closed(now, &key);
                 }
                 routing::Action::LastUpstreamLost(key) => {
                     self.traffic.on_last_upstream_lost(now, &key)
@@ -457,17 +433,42 @@ impl ControlPlane {
         }
     }
 
+    /// Passes an input to the lifecycle, and performs the resulting actions.
+    fn update_lifecycle(&mut self, input: impl FnOnce(&mut Lifecycle, &lifecycle::Context<'_>)) {
+        let peers = cluster::peers_of(self.cluster.as_ref());
+        let cx = lifecycle::Context { now: self.clock.now(), routes: self.routing.routes(), peers };
+        input(&mut self.lifecycle, &cx);
+        while let Some(action) = self.lifecycle.poll() {
+            match action {
+                lifecycle::Action::Send(worker, message) => self.send_to_worker(worker, message),
+                lifecycle::Action::Broadcast(message) => self.broadcast(&message),
+                lifecycle::Action::Log(event) => self.actions.push_back(Action::Note(event)),
+                lifecycle::Action::Event(event) => self.events.push(event),
+                lifecycle::Action::History(input) => self.send_to_history(input),
+                lifecycle::Action::Gossip(input) => self.send_to_gossip(input),
+                lifecycle::Action::HandOverAndLeave => self.hand_over_and_leave(),
+                lifecycle::Action::FlushStorage => {
+                    self.usage_ledger.flush(&self.snapshot.registry, &mut self.records);
+                    if let Some(batch) = self.records.final_batch() {
+                        self.actions.push_back(DriverRequest::Store(batch).send());
+                    }
+                }
+                lifecycle::Action::Done => self.actions.push_back(Action::Done),
+            }
+        }
+    }
+
     fn may_rebalance(&self) -> bool {
-        self.cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving)
+        self.cluster.is_some() && self.lifecycle.is_serving()
     }
 
     fn mark_ready(&mut self) {
         // The ACME client must have the domains before it confirms their certificates.
         self.publish_registry();
         let (me, cluster) = (&self.config.node_id, self.cluster.as_ref());
-        let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+        let is_joining = self.lifecycle.is_joining();
         if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {
-            self.lifecycle = Lifecycle::Serving;
+            self.lifecycle.start_serving();
             self.send_to_history(HistoryInput::Ready);
             if self.may_follow_outage {
                 self.resume_after_outage();
@@ -533,13 +534,7 @@ impl Machine for ControlPlane {
         let now = self.clock.advance(now);
         self.routing.tick(now, due);
         self.traffic.tick(now);
-        if self.lifecycle.deadline().is_some_and(|until| until <= now) {
-            if let Lifecycle::Closing(_, cut, _) = self.lifecycle {
-                self.leave_cluster(cut);
-            } else {
-                self.close_all();
-            }
-        }
+        self.update_lifecycle(|lifecycle, _| lifecycle.expire_stage(now));
         if let Some(cluster) = &mut self.cluster {
             cluster.tick(now);
         }
@@ -563,8 +558,7 @@ impl Machine for ControlPlane {
         if self.may_rebalance() {
             self.update_routing(Routing::rebalance);
         }
-        self.advance_evacuation();
-        self.advance_single_drain(|drain| drain.tick(now));
+        self.update_lifecycle(Lifecycle::tick);
         self.routing.release_pending_calls(now);
     }
 
@@ -581,7 +575,7 @@ impl Machine for ControlPlane {
         if !self.lifecycle.is_stopped() {
             self.update_routing(|routing, cx| routing.publish_routes(cx.now));
             self.publish_revocations();
-            self.advance_evacuation();
+            self.update_lifecycle(Lifecycle::advance_evacuation);
             self.update_routing(|routing, _| routing.return_calls());
         }
         self.actions.pop_front()
@@ -591,8 +585,6 @@ impl Machine for ControlPlane {
         let cluster = self.cluster.as_ref();
         let parts = [
             self.lifecycle.deadline(),
-            self.evacuation.as_ref().and_then(Evacuation::deadline),
-            self.single_drain.as_ref().map(SingleDrain::deadline),
             self.routing.deadline(),
             self.quotas.deadline(),
             self.credential_last_use.deadline(),

@@ -1,6 +1,6 @@
 //! Sends the node's configuration, routes and revocations to the parts that enforce them.
 
-use super::{ControlPlane, Lifecycle};
+use super::ControlPlane;
 use crate::basics::prelude::*;
 use crate::node::message::ToAcme;
 use crate::node::message::{DriverRequest, ToVerifier, ToWorker};
@@ -30,7 +30,7 @@ impl ControlPlane {
             let registry = Arc::new(management.registry().clone());
             self.erase_deleted_tenants(&registry);
             self.publish_snapshot(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
-            let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
+            let is_serving = self.lifecycle.is_serving();
             if is_serving && before.is_pending != registry.is_pending {
                 self.broadcast(&ToWorker::Ready(!registry.is_pending));
             }
@@ -41,7 +41,7 @@ impl ControlPlane {
     /// Returns whether the node reports that it is ready. For the simulator.
     #[doc(hidden)]
     pub fn is_ready(&self) -> bool {
-        matches!(self.lifecycle, Lifecycle::Serving) && !self.snapshot.registry.is_pending
+        self.lifecycle.is_serving() && !self.snapshot.registry.is_pending
     }
 
     /// Returns the message with the changes that the verifier lacks, if there are any. A driver that

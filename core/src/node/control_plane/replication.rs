@@ -1,6 +1,6 @@
 //! Connects the node's records to the cluster, to storage, and to the features that use them.
 
-use super::{ControlPlane, Lifecycle, revocations};
+use super::{ControlPlane, revocations};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
@@ -39,7 +39,7 @@ impl ControlPlane {
         while let Some(action) = self.records.poll() {
             match action {
                 Action::Changed(record) if record.kind == Kind::REVOCATION => {
-                    let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+                    let is_joining = self.lifecycle.is_joining();
                     let input = revocations::Input::Record { record, is_joining };
                     self.revocations.handle(input, &mut self.records);
                     self.pump_revocations();

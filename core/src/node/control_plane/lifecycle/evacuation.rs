@@ -4,11 +4,12 @@
 //! versions. A route change costs a few lookups. Only a change of the live nodes visits every
 //! endpoint.
 
+use super::Action;
 use super::move_pacer::MovePacer;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::event::{Event, Events, StrandedCause};
+use crate::interface::event::{Event, StrandedCause};
 use crate::node::control_plane::routing::TunnelCounts;
 use crate::node::model::config::NodeConfig;
 use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes};
@@ -103,7 +104,8 @@ impl Evacuation {
         if here > 0 && elsewhere < peak.local {
             is_progress |= self.dependent_endpoints.insert(endpoint.clone());
         } else if self.dependent_endpoints.remove(endpoint) {
-            (is_progress, self.moved_count) = (true, self.moved_count + 1);
+            is_progress = true;
+            self.moved_count += 1;
             if let Some(pacer) = &mut self.pacer {
                 pacer.on_answer(now, endpoint);
             }
@@ -153,14 +155,16 @@ impl Evacuation {
     pub(super) fn decide_keep_serving(
         &mut self,
         now: Instant,
-        events: &mut Events,
+        out: &mut VecDeque<Action>,
     ) -> Option<bool> {
-        let (waited, (until, _)) = (self.next_check.is_some(), self.give_up_deadline());
+        let waited = self.next_check.is_some();
+        let (until, _) = self.give_up_deadline();
         let waits = !self.dependent_endpoints.is_empty() && now < until;
         if waits && self.last_logged_at.is_none_or(|logged| logged + LOG_INTERVAL <= now) {
             self.last_logged_at = Some(now);
-            let (endpoints, examples) = (self.dependent_endpoints.len(), self.sample_endpoints());
-            events.push(Event::AwaitingAgents { endpoints, examples });
+            let endpoints = self.dependent_endpoints.len();
+            let examples = self.sample_endpoints();
+            out.push_back(Action::Event(Event::AwaitingAgents { endpoints, examples }));
         }
         self.next_check =
             self.last_logged_at.filter(|_| waits).map(|logged| until.min(logged + LOG_INTERVAL));
@@ -171,12 +175,13 @@ impl Evacuation {
     }
 
     /// Returns the outcome when the node closes its tunnels, unless the node has never waited.
-    pub(super) fn finish(self) -> Option<Event> {
+    pub(super) fn outcome(&self) -> Option<Event> {
         self.last_logged_at?;
         Some(if self.dependent_endpoints.is_empty() {
             Event::AgentsMoved { endpoints: self.moved_count }
         } else {
-            let (endpoints, examples) = (self.dependent_endpoints.len(), self.sample_endpoints());
+            let endpoints = self.dependent_endpoints.len();
+            let examples = self.sample_endpoints();
             Event::AgentsStranded { endpoints, examples, cause: self.give_up_deadline().1 }
         })
     }
@@ -186,7 +191,8 @@ impl Evacuation {
     }
 
     fn record_progress(&mut self, now: Instant) {
-        (self.last_progress_at, self.pinned_count) = (now, 0);
+        self.last_progress_at = now;
+        self.pinned_count = 0;
         self.redial_counts.clear();
     }
 
