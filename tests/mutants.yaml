@@ -1454,7 +1454,7 @@
   replace: "false"
   killed-by: { simulator: run --scenario certificates }
 - name: a-closed-connection-keeps-its-quota
-  file: core/src/node/control_plane/quotas.rs
+  file: core/src/node/control_plane/limits/mod.rs
   find: self.reservations.release(who);
   replace: let _ = &self.reservations;
   killed-by: { simulator: run --scenario changing-rules }
@@ -1675,7 +1675,7 @@
   replace: ""
   killed-by: { tests: [server::credentials] }
 - name: tenant-limit-ignores-handshakes
-  file: core/src/node/control_plane/quotas.rs
+  file: core/src/node/control_plane/limits/mod.rs
   find: tenants.reserve(key, target_of(who));
   replace: tenants.reserve(key, target_of(who)); tenants.release(target_of(who));
   killed-by: { tests: [server::credentials] }

@@ -87,9 +87,9 @@ impl ControlPlane {
 
     /// Handles a change in the directory of another node.
     fn handle_directory_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
-        let target = Target::Node(node);
         match entry {
             DirectoryEntry::Route(key, tunnels) => {
+                let target = Target::Node(node);
                 let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
                 self.update_routing(|routing, cx| routing.on_remote_upstream(cx, &change));
             }
@@ -106,7 +106,7 @@ impl ControlPlane {
                 self.update_routing(|routing, cx| routing.on_peer_protection(cx, key, node, level));
             }
             DirectoryEntry::PlainName(tenant, name, is_set) => {
-                self.quotas.plain_names.set(&tenant, &name, target, is_set);
+                self.limiter.on_peer_plain_name(node, &tenant, &name, is_set);
             }
             DirectoryEntry::NameClaim(claim, is_set) => {
                 self.update_routing(|routing, cx| routing.on_peer_claim(cx, node, claim, is_set))

@@ -22,20 +22,18 @@ mod domains;
 mod history;
 mod known_nodes;
 mod lifecycle;
+mod limits;
 mod management;
 mod peer_request;
-mod plain_names;
 mod ports;
 mod publication;
 mod pushes;
-mod quotas;
 mod reachability;
 mod replication;
 mod restart;
 pub(crate) mod revocations;
 mod routing;
 mod seeds;
-mod tenant_quotas;
 mod tenants;
 #[cfg(test)]
 mod test_kit;
@@ -58,7 +56,6 @@ use crate::cluster::management::usage::Ledger;
 use crate::cluster::{gossip, records};
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
-use crate::node::api::admin::TenantRateLimiter;
 use crate::node::api::admin::queries::{self, Queries};
 use crate::node::api::management::{LastUse, Management};
 use crate::node::message::{DriverRequest, Message, ToControlPlane, ToWorker};
@@ -69,7 +66,7 @@ use crate::proxy::traffic::Counts;
 use crate::routing::{RouteKey, Routes};
 use cluster::Cluster;
 use lifecycle::Lifecycle;
-use quotas::Quotas;
+use limits::Limiter;
 use revocations::{Input as RevocationsInput, Revocations};
 use routing::{Routing, Signal};
 
@@ -109,8 +106,7 @@ pub struct ControlPlane {
     port_failures: BTreeMap<WorkerId, BindFailures>,
     queries: Queries,
     credential_last_use: LastUse,
-    api_rate_limiter: TenantRateLimiter,
-    quotas: Quotas,
+    limiter: Limiter,
     lifecycle: Lifecycle,
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
@@ -178,8 +174,7 @@ impl ControlPlane {
             port_failures: BTreeMap::new(),
             queries: Queries::new(workers, Arc::clone(&shared)),
             credential_last_use: LastUse::default(),
-            api_rate_limiter: TenantRateLimiter::default(),
-            quotas: Quotas::new(Arc::clone(&shared)),
+            limiter: Limiter::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::new(Arc::clone(&shared)),
             cluster: config.gossip.clone().map(join),
             clock: Monotonic::starting_at(now),
@@ -236,7 +231,7 @@ impl ControlPlane {
     /// Returns the number of units of a quota that the node's connections have reserved.
     #[doc(hidden)]
     pub fn reserved(&self, quota: Quota) -> u32 {
-        self.quotas.reserved(quota)
+        self.limiter.reserved(quota)
     }
 
     /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
@@ -306,7 +301,7 @@ impl ControlPlane {
             }
             ToControlPlane::ClearSuspicion(target) => {
                 self.update_routing(|routing, _| routing.clear_suspicion(target));
-                self.resolve_deferred_claims();
+                self.update_limiter(Limiter::resolve_deferred);
             }
             ToControlPlane::FindUpstream(call) => {
                 self.update_routing(|routing, cx| routing.find_upstream(cx, call));
@@ -318,7 +313,12 @@ impl ControlPlane {
             ToControlPlane::SyncRequest { worker, conn, bytes } => {
                 self.on_sync_request(worker, conn, bytes);
             }
-            ToControlPlane::AdminRequest(request) => self.admit_admin_request(request),
+            ToControlPlane::AdminRequest(request) => {
+                match self.limiter.admit_api_request(now, &request) {
+                    Ok(()) => self.handle_admin_request(request),
+                    Err(refusal) => self.respond(request.id, refusal),
+                }
+            }
             ToControlPlane::QueryResult(id, job) => {
                 self.send_to_queries(queries::Input::WorkerPart(id, job));
             }
@@ -390,10 +390,11 @@ impl ControlPlane {
             }
             ToControlPlane::History(input) => self.send_to_history(*input),
             ToControlPlane::Traffic(batch) => self.count_traffic(now, batch),
-            ToControlPlane::Quota(request) => self.handle_quota_request(now, request),
+            ToControlPlane::Quota(request) => {
+                self.update_limiter(|limiter, cx| limiter.on_quota_request(cx, request))
+            }
             ToControlPlane::RateUsage(worker, usage) => {
-                let receipts = self.count_rate_usage(now, usage);
-                self.send_to_worker(worker, ToWorker::RateReceipts(receipts));
+                self.update_limiter(|limiter, _| limiter.on_rate_usage(now, worker, usage));
             }
         }
     }
@@ -416,7 +417,7 @@ impl ControlPlane {
                 routing::Action::Log(event) => self.actions.push_back(Action::Note(event)),
                 routing::Action::Event(event) => self.events.push(event),
                 routing::Action::RouteChanged { change, tunnels, is_online } => {
-                    self.quotas.on_route_changed(&change);
+                    self.limiter.on_route_changed(&change);
                     self.send_to_history(HistoryInput::Online(change.key.id.clone(), is_online));
                     self.lifecycle.on_route_changed(now, &change.key, &tunnels);
                 }
@@ -427,7 +428,7 @@ impl ControlPlane {
                     self.traffic.on_last_upstream_lost(now, &key)
                 }
                 routing::Action::SuspicionCleared(worker, conn) => {
-                    self.quotas.resume_counting((worker, conn))
+                    self.limiter.resume_counting((worker, conn))
                 }
             }
         }
@@ -455,6 +456,39 @@ impl ControlPlane {
                 }
                 lifecycle::Action::Done => self.actions.push_back(Action::Done),
             }
+        }
+    }
+
+    /// Passes an input to the limiter, and performs the resulting actions.
+    fn update_limiter(&mut self, input: impl FnOnce(&mut Limiter, &limits::Context<'_>)) {
+        let cx = limits::Context {
+            now: self.clock.now(),
+            routes: self.routing.routes(),
+            registry: &self.snapshot.registry,
+            suspected_tunnels: self.routing.suspected_tunnels(),
+        };
+        input(&mut self.limiter, &cx);
+        while let Some(action) = self.limiter.poll() {
+            match action {
+                limits::Action::Send(worker, message) => self.send_to_worker(worker, message),
+                limits::Action::Broadcast(message) => self.broadcast(&message),
+                limits::Action::SuspectOtherTunnels(endpoint, new) => {
+                    self.update_routing(|routing, _| routing.suspect_other_tunnels(&endpoint, new));
+                }
+            }
+        }
+    }
+
+    /// Passes the changes of plain names to the registry and to the other nodes.
+    fn pump_plain_names(&mut self) {
+        while let Some((name, tenant)) = self.limiter.poll_plain_name_charge(self.clock.now()) {
+            if let Some(management) = &mut self.management {
+                management.set_plain_name_user(&name, tenant);
+            }
+        }
+        while let Some(entry) = self.limiter.poll_advertisement() {
+            self.advertise(entry);
+            self.pump();
         }
     }
 
@@ -553,7 +587,7 @@ impl Machine for ControlPlane {
             if due.is_some_and(|due| due <= now) {
                 self.publish_cut_off();
             }
-            self.resolve_deferred_claims();
+            self.update_limiter(Limiter::resolve_deferred);
         }
         if self.may_rebalance() {
             self.update_routing(Routing::rebalance);
@@ -586,7 +620,7 @@ impl Machine for ControlPlane {
         let parts = [
             self.lifecycle.deadline(),
             self.routing.deadline(),
-            self.quotas.deadline(),
+            self.limiter.deadline(),
             self.credential_last_use.deadline(),
             self.records.deadline(),
             self.queries.deadline(),

@@ -3,24 +3,11 @@
 
 use super::ControlPlane;
 use crate::basics::machine::Machine as _;
-use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
 use crate::cluster::history::{Deletion, Input};
 use crate::cluster::management::{Registry, TenantState};
-use crate::node::api::admin::{Request, Response};
-use crate::proxy::local_response;
+use crate::node::api::admin::Request;
 
 impl ControlPlane {
-    /// Handles a request from a worker, unless it exceeds its tenant's rate limit.
-    pub(super) fn admit_admin_request(&mut self, request: Arc<Request>) {
-        if self.api_rate_limiter.try_acquire(self.clock.now(), &request) {
-            return self.handle_admin_request(request);
-        }
-        let reply =
-            local_response::error_with_message(Reason::QuotaExceeded, &RATE_LIMITED_MESSAGE, "");
-        self.respond(request.id, Response::Http(Box::new(reply)));
-    }
-
     /// Returns whether the caller is a tenant that was deleted or suspended while its request waited.
     pub(super) fn has_lost_access(&self, request: &Request) -> bool {
         let state = request.caller.tenant().map(|name| self.snapshot.registry.tenant(name));
@@ -44,6 +31,3 @@ impl ControlPlane {
         }
     }
 }
-
-const RATE_LIMITED_MESSAGE: &str =
-    "this tenant has exceeded the rate limit of the API; retry later";

@@ -4,7 +4,6 @@
 //! The name alone does not decide this: the operator's own agents use plain names too, and must not
 //! be subject to a tenant's limits.
 
-use super::ControlPlane;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::management::bounded_name;
@@ -62,6 +61,11 @@ impl PlainNameUsers {
         self.changed.insert(name.into());
     }
 
+    /// Returns the next change to this node's gossip directory.
+    pub(super) fn poll_advertisement(&mut self) -> Option<DirectoryEntry> {
+        self.advertisements.pop_front()
+    }
+
     pub(super) fn serves(&self, tenant: &str, endpoint: &EndpointId) -> bool {
         self.targets.get(tenant).is_some_and(|names| names.contains_key(&*bounded_name(endpoint)))
     }
@@ -73,7 +77,7 @@ impl PlainNameUsers {
 
     /// Returns a name, and the tenant to which the name is charged from now on. This needs no
     /// timer, because a lingering name has no effect until another tunnel registers.
-    fn poll_charge(&mut self, now: Instant) -> Option<(String, Option<Arc<str>>)> {
+    pub(super) fn poll_charge(&mut self, now: Instant) -> Option<(String, Option<Arc<str>>)> {
         if !self.lingering.is_empty() && self.next_sweep <= now {
             self.next_sweep = now + SWEEP_INTERVAL;
             let ended = self.lingering.iter().filter(|(_, until)| **until <= now);
@@ -88,21 +92,6 @@ impl PlainNameUsers {
             self.lingering.insert(name, until);
         }
         None
-    }
-}
-
-impl ControlPlane {
-    /// Passes the changes to the registry and to the other nodes.
-    pub(super) fn pump_plain_names(&mut self) {
-        while let Some((name, tenant)) = self.quotas.plain_names.poll_charge(self.clock.now()) {
-            if let Some(management) = &mut self.management {
-                management.set_plain_name_user(&name, tenant);
-            }
-        }
-        while let Some(entry) = self.quotas.plain_names.advertisements.pop_front() {
-            self.advertise(entry);
-            self.pump();
-        }
     }
 }
 
