@@ -665,12 +665,12 @@
   replace: let is_single = self.config.is_single_server(cx.peers) && self.config.workers == 0;
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
-  file: core/src/node/control_plane/restart.rs
+  file: core/src/node/control_plane/mod.rs
   find: self.routing.expect(expected);
   replace: drop(expected);
   killed-by: { simulator: run --scenario single-restart }
 - name: former-single-server-waits-for-its-seeds
-  file: core/src/node/control_plane/cluster/mod.rs
+  file: core/src/node/control_plane/membership/cluster.rs
   find: if config.seeds.is_empty() || config.starts_single() {
   replace: if config.seeds.is_empty() {
   killed-by: { tests: [e2e::restart] }
@@ -1031,7 +1031,7 @@
     if self.lifecycle.is_stopped() {
                 return None;
   replace: |-
-    if self.lifecycle.is_stopped() && self.cluster.is_none() {
+    if self.lifecycle.is_stopped() && self.gossip().is_none() {
                 return None;
   killed-by: { tests: [server::join] }
 - name: suspicion-of-a-dead-member-is-not-corrected
@@ -1444,9 +1444,9 @@
   replace: registry.domains.iter()
   killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
-  file: core/src/node/control_plane/publication.rs
-  find: self.actions.push_back(DriverRequest::PassthroughRules(Arc::clone(&snapshot)).send());
-  replace: let _ = DriverRequest::PassthroughRules(Arc::clone(&snapshot));
+  file: core/src/node/control_plane/replication.rs
+  find: "self.io.push(DriverRequest::PassthroughRules(Arc::clone(snapshot)).send());"
+  replace: "let _ = DriverRequest::PassthroughRules(Arc::clone(snapshot));"
   killed-by: { simulator: run --scenario tcp-ways }
 - name: names-from-new-rules-get-no-certificate
   file: core/src/node/acme_client/mod.rs
@@ -1697,7 +1697,7 @@
   replace: "agreeing >= half"
   killed-by: { tests: [server::clocks] }
 - name: node-that-lists-itself-is-isolated
-  file: core/src/node/control_plane/cluster/join.rs
+  file: core/src/node/control_plane/membership/cluster/join.rs
   find: "*why != JoinError::Oneself && !self.seeds.is_forgotten"
   replace: "*why != JoinError::Other && !self.seeds.is_forgotten"
   killed-by: { tests: [server::isolation] }
@@ -2576,8 +2576,8 @@
   killed-by: { tests: [server::scopes] }
 - name: empty-node-ignores-a-silent-seed
   file: core/src/node/control_plane/bootstrap.rs
-  find: "cluster.unanswered_seeds().next().is_some()"
-  replace: "cluster.unanswered_seeds().nth(9).is_some()"
+  find: membership.unanswered_seeds().next().is_some()
+  replace: membership.unanswered_seeds().nth(9).is_some()
   killed-by: { tests: [server::records_cluster] }
 - name: open-agent-inherits-a-protected-generated-name
   file: core/src/node/control_plane/routing/precedence.rs
@@ -2633,7 +2633,7 @@
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: empty-node-serves-after-its-join-timeout
   file: core/src/node/control_plane/bootstrap.rs
-  find: "self.config.security_level >= SecurityLevel::Two"
+  find: "config.security_level >= SecurityLevel::Two"
   replace: "false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: rule-change-spares-open-calls

@@ -1,22 +1,24 @@
 //! Connects the control plane to the ACME client, which the driver runs on a thread of its own.
 
-use super::ControlPlane;
-use super::cluster::Cluster;
+use super::io::Io;
+use super::membership::Membership;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind};
-use crate::interface::host::Action;
 use crate::node::api::admin::{RequestId, Response};
 use crate::node::api::cluster_query::QueryError;
-use crate::node::message::{CertificateUpdate, ToAcme};
-use crate::node::message::{DriverRequest, Message};
+use crate::node::message::{DriverRequest, ToAcme};
 use crate::node::model::certificates::{AcmeReport, RenewalReceipt};
-use crate::routing::PeerHealth;
+use crate::node::model::config::NodeConfig;
+use crate::node::model::snapshot::Snapshot;
+use crate::routing::{PeerHealth, Peers};
 
 /// The control plane's view of the ACME client.
 #[derive(Default, Debug)]
 pub(super) struct Acme {
-    pub(super) report: Arc<AcmeReport>,
+    node_name: String,
+    report: Arc<AcmeReport>,
     client_state: ClientState,
     members: Vec<String>,
     /// The ID of the flush in progress, and the sequence number that it waits for.
@@ -24,9 +26,6 @@ pub(super) struct Acme {
     /// Whether the records have refused a write since the last flush.
     has_lost_write: bool,
 }
-
-/// The control plane's queue of actions.
-type ActionQueue = VecDeque<Action<Message>>;
 
 /// The state of the ACME client.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -41,114 +40,107 @@ enum ClientState {
 }
 
 impl Acme {
-    pub(super) fn new(is_enabled: bool) -> Self {
-        let client = if is_enabled { ClientState::Joining } else { ClientState::Disabled };
-        Self { client_state: client, ..Self::default() }
+    pub(super) fn new(config: &NodeConfig) -> Self {
+        let client_state = if config.acme { ClientState::Joining } else { ClientState::Disabled };
+        Self { node_name: config.node_id.clone(), client_state, ..Self::default() }
     }
 
     /// Ends the ACME client's initial sync. Returns whether the node must wait for the client
     /// before it becomes ready, so that a load balancer sends it no handshake that would fail.
-    pub(super) fn finish_join(
-        &mut self,
-        me: &str,
-        cluster: Option<&Cluster>,
-        out: &mut ActionQueue,
-    ) -> bool {
+    pub(super) fn finish_join(&mut self, io: &mut Io, membership: &Membership) -> bool {
         if self.client_state == ClientState::Joining {
             self.client_state = ClientState::Installing;
-            if cluster.is_some_and(Cluster::is_missing_peers) {
-                self.send(ToAcme::JoinFailed, out);
+            if membership.is_missing_peers() {
+                self.send(io, ToAcme::JoinFailed);
             }
-            self.report_members(me, cluster, out);
+            self.report_members(io, membership.peers());
         }
         self.client_state == ClientState::Installing
     }
 
+    /// Records that the client has installed the certificates from the initial sync.
+    pub(super) const fn on_installed(&mut self) {
+        self.client_state = ClientState::Running;
+    }
+
+    pub(super) fn set_report(&mut self, report: Arc<AcmeReport>) {
+        self.report = report;
+    }
+
     /// Sends the live nodes to the ACME client if they have changed.
-    pub(super) fn report_members(
-        &mut self,
-        me: &str,
-        cluster: Option<&Cluster>,
-        out: &mut ActionQueue,
-    ) {
+    pub(super) fn report_members(&mut self, io: &mut Io, peers: &Peers) {
         if matches!(self.client_state, ClientState::Disabled | ClientState::Joining) {
             return;
         }
-        let peers = cluster.iter().flat_map(|cluster| cluster.peers.values());
-        let peers = peers.filter(|peer| peer.standing != PeerHealth::Leaving).map(|peer| &peer.id);
-        let mut members: Vec<String> = peers.cloned().chain([me.into()]).collect();
+        let staying = peers.values().filter(|peer| peer.standing != PeerHealth::Leaving);
+        let names = staying.map(|peer| &peer.id).chain([&self.node_name]);
+        let mut members: Vec<String> = names.cloned().collect();
         members.sort_unstable();
         members.dedup();
         if members != self.members {
             self.members.clone_from(&members);
-            self.send(ToAcme::Members(members), out);
+            self.send(io, ToAcme::Members(members));
         }
+    }
+
+    /// Writes or deletes one of the client's records.
+    pub(super) fn write(
+        &mut self,
+        io: &mut Io,
+        records: &mut records::Machine,
+        key: &[u8],
+        value: Option<&[u8]>,
+        expires: UnixTime,
+    ) {
+        let written = match value {
+            Some(value) => records.put(Kind::ACME, key, value, expires),
+            None => records.delete(Kind::ACME, key),
+        };
+        if let Err(error) = written {
+            self.has_lost_write = true;
+            self.send(io, ToAcme::WriteFailed(error));
+        }
+    }
+
+    /// Starts to wait until all writes so far are stored.
+    pub(super) fn start_flush(&mut self, records: &mut records::Machine, id: u64) {
+        self.pending_flush = Some((id, records.summary().sequence));
+        records.retry_storage();
     }
 
     /// Reports the result of the flush in progress, if storage has finished its write.
-    pub(super) fn confirm_flush(&mut self, records: &records::Machine, out: &mut ActionQueue) {
+    pub(super) fn confirm_flush(&mut self, io: &mut Io, records: &records::Machine) {
         if let Some((id, sequence)) = self.pending_flush
             && let Some(is_stored) = records.is_stored(sequence)
         {
-            self.send(ToAcme::Flushed(id, is_stored && !self.has_lost_write), out);
-            (self.pending_flush, self.has_lost_write) = (None, false);
+            self.send(io, ToAcme::Flushed(id, is_stored && !self.has_lost_write));
+            self.pending_flush = None;
+            self.has_lost_write = false;
         }
     }
 
-    pub(super) fn send(&self, message: ToAcme, out: &mut ActionQueue) {
-        if self.client_state != ClientState::Disabled {
-            out.push_back(DriverRequest::Acme(message).send());
-        }
+    /// Sends the current value of a record that has changed.
+    pub(super) fn report_record(&self, io: &mut Io, records: &records::Machine, key: &[u8]) {
+        let value = records.get(Kind::ACME, key).map(Bytes::copy_from_slice);
+        self.send(io, ToAcme::Record(Bytes::copy_from_slice(key), value));
     }
-}
 
-impl ControlPlane {
-    pub(super) fn update_certificates(&mut self, update: CertificateUpdate) {
-        match update {
-            CertificateUpdate::Write(key, value, expires) => {
-                let written = match value {
-                    Some(value) => self.records.put(Kind::ACME, &key, &value, expires),
-                    None => self.records.delete(Kind::ACME, &key),
-                };
-                if let Err(error) = written {
-                    self.acme.has_lost_write = true;
-                    self.acme.send(ToAcme::WriteFailed(error), &mut self.actions);
-                }
-                self.pump_records();
-            }
-            CertificateUpdate::Flush(id) => {
-                self.acme.pending_flush = Some((id, self.records.summary().sequence));
-                self.records.retry_storage();
-                self.pump_records();
-            }
-            CertificateUpdate::RenewalRequested(id, name) => {
-                let receipt = RenewalReceipt { name, node: self.config.node_id.clone() };
-                let json = serde_json::to_string_pretty(&receipt).unwrap_or_default() + "\n";
-                self.respond(id, Response::Json(200, json.into()));
-            }
-            CertificateUpdate::Installed => {
-                self.acme.client_state = ClientState::Running;
-                self.mark_ready();
-            }
-            CertificateUpdate::Acme(report) => {
-                self.acme.report = report;
-                self.update_domain_certificates();
-            }
-            CertificateUpdate::Challenges(challenges) => {
-                self.publish_snapshot(|snapshot| snapshot.challenges = Some(challenges));
-            }
-            CertificateUpdate::Files(rows) => {
-                self.publish_snapshot(|it| it.certificate_files = rows);
-            }
+    /// Sends a new snapshot, unless only objects have changed that need no other certificates. Each
+    /// snapshot makes the client visit all certificates.
+    pub(super) fn report_snapshot(&self, io: &mut Io, snapshot: &Arc<Snapshot>, before: &Snapshot) {
+        if snapshot.registry.serial == before.registry.serial
+            || snapshot.changes_certificate_names(before)
+        {
+            self.send(io, ToAcme::Snapshot(Arc::clone(snapshot)));
         }
     }
 
     /// Passes an operator's request for a new certificate to the ACME client.
-    pub(super) fn renew_certificate(&mut self, id: RequestId, name: &str) {
-        let is_managed = |name: &str| self.acme.report.rows.iter().any(|row| row.name == name);
-        let refusal = match self.acme.client_state {
+    pub(super) fn renew(&self, io: &mut Io, id: RequestId, name: &str) {
+        let is_managed = |name: &str| self.report.rows.iter().any(|row| row.name == name);
+        let refusal = match self.client_state {
             ClientState::Running if is_managed(name) => {
-                return self.acme.send(ToAcme::Renew(id, name.into()), &mut self.actions);
+                return self.send(io, ToAcme::Renew(id, name.into()));
             }
             ClientState::Running => {
                 let wildcard = name.split_once('.').map(|(_, domain)| format!("*.{domain}"));
@@ -168,11 +160,67 @@ impl ControlPlane {
                 QueryError::new(Reason::Overloaded, why)
             }
         };
-        self.respond(id, refusal.response().into());
+        io.respond(id, refusal.response().into());
     }
 
-    pub(super) fn report_acme_record(&mut self, key: &[u8]) {
-        let value = self.records.get(Kind::ACME, key).map(Bytes::copy_from_slice);
-        self.acme.send(ToAcme::Record(Bytes::copy_from_slice(key), value), &mut self.actions);
+    /// Responds to an operator's request for a new certificate, which the client has accepted.
+    pub(super) fn confirm_renewal(&self, io: &mut Io, id: RequestId, name: String) {
+        let receipt = RenewalReceipt { name, node: self.node_name.clone() };
+        let json = serde_json::to_string_pretty(&receipt).unwrap_or_default() + "\n";
+        io.respond(id, Response::Json(200, json.into()));
+    }
+
+    /// Returns the client's latest report.
+    pub(super) const fn report(&self) -> &Arc<AcmeReport> {
+        &self.report
+    }
+
+    fn send(&self, io: &mut Io, message: ToAcme) {
+        if self.client_state != ClientState::Disabled {
+            io.push(DriverRequest::Acme(message).send());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::seed::Seed;
+    use crate::basics::time::Instant;
+    use crate::cluster::records::{NEVER_EXPIRES, VALUE_MAX};
+    use crate::interface::host::Action;
+    use crate::node::control_plane::test_kit::empty_records;
+    use crate::node::message::Message;
+
+    fn config() -> NodeConfig {
+        NodeConfig { acme: true, ..NodeConfig::minimal() }
+    }
+
+    #[test]
+    fn node_waits_for_its_certificates_before_it_becomes_ready() {
+        let membership = Membership::new(Instant::ZERO, &config(), &Seed::from_u64(1));
+        let mut io = Io::new(Instant::ZERO, 1);
+        assert!(!Acme::new(&NodeConfig::minimal()).finish_join(&mut io, &membership));
+        let mut acme = Acme::new(&config());
+        assert!(acme.finish_join(&mut io, &membership));
+        acme.on_installed();
+        assert!(!acme.finish_join(&mut io, &membership));
+    }
+
+    #[test]
+    fn refused_write_fails_only_the_next_flush() {
+        let mut acme = Acme::new(&config());
+        let mut io = Io::new(Instant::ZERO, 1);
+        let mut records = empty_records();
+        acme.write(&mut io, &mut records, b"key", Some(&vec![0; VALUE_MAX + 1]), NEVER_EXPIRES);
+        for expected in [false, true] {
+            acme.start_flush(&mut records, 1);
+            acme.confirm_flush(&mut io, &records);
+            let last = core::iter::from_fn(|| io.poll()).last();
+            assert!(matches!(
+                last,
+                Some(Action::Letter { letter: Message::Driver(DriverRequest::Acme(ToAcme::Flushed(1, is_stored))), .. }) if is_stored == expected
+            ));
+        }
     }
 }

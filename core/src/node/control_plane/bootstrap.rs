@@ -1,15 +1,13 @@
 //! Decides when a node that started without records has those of its cluster
 //! (`spec/objects.md#nodes-that-start-empty`).
 
-use super::ControlPlane;
-use super::cluster::Cluster;
+use super::membership::Membership;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::Member;
-use crate::cluster::records::{Input, Kind, NEVER_EXPIRES};
-use crate::interface::event::Event;
+use crate::cluster::records::{self, Input, Kind, NEVER_EXPIRES};
 use crate::node::model::config::{NodeConfig, SecurityLevel};
-use crate::node::model::directory_entry::{BootstrapStage, DirectoryEntry};
+use crate::node::model::directory_entry::BootstrapStage;
 use crate::node::model::stored_state::INCOMPLETE_KEY;
 use crate::node::model::version::version;
 
@@ -19,113 +17,120 @@ pub(super) struct Bootstrap {
     stage: BootstrapStage,
     advertised: Option<BootstrapStage>,
     peers: BTreeMap<InstanceId, BootstrapStage>,
+    /// Whether the node has managed objects at all, and so advertises its stage.
+    has_management: bool,
+    /// Whether the node admits nobody without the cluster's rules.
+    requires_rules: bool,
 }
 
 impl Bootstrap {
-    pub(super) fn new(config: &NodeConfig) -> Self {
+    /// Creates the bootstrap, and marks empty storage, so that a restart does not mistake the
+    /// node's own records, or a partial copy, for those of the cluster.
+    pub(super) fn new(config: &NodeConfig, records: &mut records::Machine) -> Self {
         let stage = if config.starts_empty() {
             BootstrapStage::Searching
         } else {
             BootstrapStage::Established
         };
-        Self { stage, advertised: None, peers: BTreeMap::new() }
-    }
-
-    fn is_established(&self) -> bool {
-        self.stage == BootstrapStage::Established
-    }
-
-    fn has_established_peer(&self) -> bool {
-        self.peers.values().any(|stage| *stage == BootstrapStage::Established)
-    }
-}
-
-impl ControlPlane {
-    /// Marks empty storage, so that a restart does not mistake the node's own records, or a partial
-    /// copy, for those of the cluster.
-    pub(super) fn mark_storage_incomplete(&mut self) {
-        let written = self.records.put(Kind::LOCAL, INCOMPLETE_KEY, &[], NEVER_EXPIRES);
-        debug_assert!(written.is_ok(), "the first record fits");
-    }
-
-    /// Records the stage of another node, and copies its records if this node needs them.
-    pub(super) fn on_peer_stage(&mut self, node: InstanceId, stage: Option<BootstrapStage>) {
-        self.bootstrap.peers.insert_or_remove(node, stage);
-        if stage == Some(BootstrapStage::Established) && !self.bootstrap.is_established() {
-            self.send_to_records(Input::CopyFrom(node));
+        if config.starts_empty()
+            && config.storage.as_ref().is_some_and(|stored| stored.records.is_empty())
+        {
+            let written = records.put(Kind::LOCAL, INCOMPLETE_KEY, &[], NEVER_EXPIRES);
+            debug_assert!(written.is_ok(), "the first record fits");
+        }
+        Self {
+            stage,
+            advertised: None,
+            peers: BTreeMap::new(),
+            has_management: config.management,
+            requires_rules: config.security_level >= SecurityLevel::Two,
         }
     }
 
-    /// Assumes a stage for a node whose version advertises none.
-    pub(super) fn infer_peer_stage(&mut self, member: &Member) {
+    /// Records the stage of another node. Returns the input that copies its records, if this node
+    /// needs them.
+    pub(super) fn on_peer_stage(
+        &mut self,
+        node: InstanceId,
+        stage: Option<BootstrapStage>,
+    ) -> Option<Input> {
+        self.peers.insert_or_remove(node, stage);
+        let needs_copy = stage == Some(BootstrapStage::Established) && !self.is_established();
+        needs_copy.then_some(Input::CopyFrom(node))
+    }
+
+    /// Like [`Self::on_peer_stage`], but assumes a stage if the member's version advertises none.
+    pub(super) fn on_member_changed(&mut self, member: &Member) -> Option<Input> {
         let stage = match version(member) {
             Some(version) if version < RECORDS_SINCE => BootstrapStage::SeedsAnswered,
             Some(version) if version < STAGES_SINCE => BootstrapStage::Established,
-            Some(_) | None => return,
+            Some(_) | None => return None,
         };
-        self.on_peer_stage(member.boot, member.state.is_live().then_some(stage));
+        self.on_peer_stage(member.boot, member.state.is_live().then_some(stage))
     }
 
-    /// Updates this node's stage, and advertises it.
-    pub(super) fn advance_bootstrap(&mut self) {
-        if !self.bootstrap.is_established() {
-            self.bootstrap.stage = self.current_stage();
-            // The verifier must have the copied revocations before workers admit anybody.
-            self.publish_revocations();
-        }
-        let stage = Some(self.bootstrap.stage);
-        if !self.config.management || self.bootstrap.advertised == stage {
-            return;
-        }
-        self.bootstrap.advertised = stage;
-        if self.bootstrap.is_established() {
-            let deleted = self.records.delete(Kind::LOCAL, INCOMPLETE_KEY);
-            debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
-            self.cluster.iter_mut().for_each(Cluster::on_established);
-            self.pump_records();
-        }
-        self.advertise(DirectoryEntry::Bootstrap(stage));
-        self.pump();
-    }
-
-    fn current_stage(&self) -> BootstrapStage {
-        let Some(cluster) = &self.cluster else { return BootstrapStage::Established };
-        if self.records.has_copy() {
-            return BootstrapStage::Established;
-        }
-        if cluster.unanswered_seeds().next().is_some() {
-            return BootstrapStage::Searching;
-        }
+    /// Updates the stage of a node that is not established yet.
+    pub(super) fn update_stage(
+        &mut self,
+        membership: &Membership,
+        records: &records::Machine,
+        is_serving: bool,
+    ) {
         // A peer that is still searching may have a seed that this node's list lacks.
-        let is_new_cluster = cluster
-            .peers
-            .keys()
-            .all(|node| self.bootstrap.peers.get(node) == Some(&BootstrapStage::SeedsAnswered));
-        let has_joined = self.lifecycle.is_serving() && self.records.is_synced();
-        if is_new_cluster && has_joined {
+        let is_new_cluster = || {
+            let mut peers = membership.peers().keys();
+            peers.all(|node| self.peers.get(node) == Some(&BootstrapStage::SeedsAnswered))
+        };
+        self.stage = if records.has_copy() {
+            BootstrapStage::Established
+        } else if membership.unanswered_seeds().next().is_some() {
+            BootstrapStage::Searching
+        } else if is_new_cluster() && is_serving && records.is_synced() {
             BootstrapStage::Established
         } else {
             BootstrapStage::SeedsAnswered
+        };
+    }
+
+    /// Returns the stage to advertise, if it has changed. Once the node is established, this also
+    /// removes the mark from its storage.
+    pub(super) fn take_new_stage(
+        &mut self,
+        records: &mut records::Machine,
+    ) -> Option<BootstrapStage> {
+        if !self.has_management || self.advertised == Some(self.stage) {
+            return None;
         }
+        self.advertised = Some(self.stage);
+        if self.is_established() {
+            let deleted = records.delete(Kind::LOCAL, INCOMPLETE_KEY);
+            debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
+        }
+        Some(self.stage)
+    }
+
+    pub(super) fn is_established(&self) -> bool {
+        self.stage == BootstrapStage::Established
     }
 
     /// Returns whether the node must admit nobody, because it may lack the cluster's rules.
     pub(super) fn awaits_rules(&self) -> bool {
-        self.config.security_level >= SecurityLevel::Two && !self.bootstrap.is_established()
+        self.requires_rules && !self.is_established()
     }
 
-    /// Explains why the node may lack the cluster's rules, unless it has them or is copying them.
-    pub(in crate::node) fn missing_rules_warning(&self) -> Option<String> {
-        let is_waiting = !self.bootstrap.is_established() && !self.bootstrap.has_established_peer();
-        if !is_waiting || !self.lifecycle.is_serving() {
+    /// Explains why a serving node may lack the cluster's rules, unless it has them or is copying
+    /// them.
+    pub(super) fn missing_rules_warning(&self, membership: &Membership) -> Option<String> {
+        if self.is_established()
+            || self.peers.values().any(|stage| *stage == BootstrapStage::Established)
+        {
             return None;
         }
-        let cluster = self.cluster.as_ref()?;
-        let mut silent: Vec<String> = cluster.unanswered_seeds().collect();
+        let mut silent: Vec<String> = membership.unanswered_seeds().collect();
         if silent.is_empty() {
-            let (_, peer) = cluster.peers.iter().find(|(node, _)| {
-                self.bootstrap.peers.get(*node) == Some(&BootstrapStage::Searching)
-            })?;
+            let mut peers = membership.peers().iter();
+            let (_, peer) = peers
+                .find(|(node, _)| self.peers.get(*node) == Some(&BootstrapStage::Searching))?;
             silent.push(format!("a seed of node {}", peer.id));
         }
         let effect = if self.awaits_rules() {
@@ -136,18 +141,41 @@ impl ControlPlane {
         let silent = silent.join(", ");
         Some(format!("the node started without state and {effect} (no answer from {silent})"))
     }
-
-    /// Logs why the node is not ready although its join is over.
-    pub(super) fn log_missing_rules(&mut self) {
-        if self.awaits_rules()
-            && let Some(why) = self.missing_rules_warning()
-        {
-            self.events.push(Event::RulesMissing { why });
-        }
-    }
 }
 
 /// The first version that replicates records.
 const RECORDS_SINCE: [u32; 3] = [0, 1, 1];
 /// The first version that advertises its stage.
 const STAGES_SINCE: [u32; 3] = [0, 1, 5];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::seed::Seed;
+    use crate::basics::time::Instant;
+    use crate::node::control_plane::test_kit::{empty_records, member_config};
+
+    #[test]
+    fn empty_node_admits_nobody_at_level_two_while_a_seed_is_silent() {
+        let config = NodeConfig { security_level: SecurityLevel::Two, ..member_config() };
+        let membership = Membership::new(Instant::ZERO, &config, &Seed::from_u64(1));
+        let mut records = empty_records();
+        let mut bootstrap = Bootstrap::new(&config, &mut records);
+        bootstrap.update_stage(&membership, &records, true);
+        assert!(bootstrap.awaits_rules());
+        assert!(bootstrap.missing_rules_warning(&membership).unwrap().contains("seed.example"));
+        assert_eq!(bootstrap.take_new_stage(&mut records), Some(BootstrapStage::Searching));
+        assert_eq!(bootstrap.take_new_stage(&mut records), None);
+    }
+
+    #[test]
+    fn only_an_empty_node_copies_and_only_from_an_established_one() {
+        let peer = InstanceId(2);
+        let mut empty = Bootstrap::new(&member_config(), &mut empty_records());
+        assert!(empty.on_peer_stage(peer, Some(BootstrapStage::SeedsAnswered)).is_none());
+        assert!(empty.on_peer_stage(peer, Some(BootstrapStage::Established)).is_some());
+        let config = NodeConfig { seeds: Vec::new(), ..member_config() };
+        let mut first = Bootstrap::new(&config, &mut empty_records());
+        assert!(first.on_peer_stage(peer, Some(BootstrapStage::Established)).is_none());
+    }
+}

@@ -2,7 +2,8 @@
 //! enforces it, storage has written it, and every known node has acknowledged it. This is the only
 //! place that decides whether such a response may lack the warning `nodes_unreachable`.
 
-use super::ControlPlane;
+use super::io::Io;
+use super::ports::PortFailures;
 use super::pushes::{Doubts, PUSH_TIMEOUT};
 use super::revocations::AppliedEdit;
 use crate::access::auth::Revocation;
@@ -10,11 +11,10 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::records::{self, Push, Record};
-use crate::node::api::admin::{Caller, Request, RequestId};
-use crate::node::api::management::{Error, Output, ports};
-use crate::node::api::node_view::describe_missing;
-use crate::node::message::{EnforcedVersion, ToWorker};
+use crate::cluster::records::{self, Kind, Push, Record};
+use crate::node::api::admin::{Caller, Request, RequestId, Response};
+use crate::node::api::management::{Error, Output};
+use crate::node::message::EnforcedVersion;
 
 /// The changes that have been made, and whose responses wait.
 #[derive(Debug)]
@@ -30,6 +30,15 @@ pub(super) struct Confirmations {
 pub(super) enum Outcome {
     Object(Output),
     Revocation(AppliedEdit),
+}
+
+/// A change that is in effect, and whose request can get its response.
+#[derive(Debug)]
+pub(super) enum Confirmed {
+    Object(Output),
+    /// A change of the revocations, with the warning if some known node may lack it.
+    Revocation(AppliedEdit, Option<String>),
+    NotStored(Response),
 }
 
 #[derive(Debug)]
@@ -56,8 +65,9 @@ struct DeferredReceipt {
     deadline: Instant,
 }
 
+/// The serial numbers of a registry and of an update of the revocations.
 #[derive(Clone, Copy, Default, Debug)]
-struct EnforcedSerials {
+pub(super) struct EnforcedSerials {
     objects: u64,
     revocations: u64,
 }
@@ -72,18 +82,57 @@ impl Confirmations {
         }
     }
 
+    /// Holds the response to a request until its change is in effect and has been pushed.
+    pub(super) fn defer_response(&mut self, now: Instant, request: &Request, outcome: Outcome) {
+        let change = PendingChange {
+            outcome,
+            caller: request.caller.clone(),
+            required_versions: None,
+            doubts: None,
+            deadline: request.deadline,
+        };
+        // Workers limit their open requests, so this bounds the map even if the disk hangs.
+        self.pending.retain(|_, change| change.deadline > now);
+        self.pending.insert(request.id, change);
+    }
+
+    /// Holds the response to another node's push until the workers enforce the `required` versions,
+    /// and have opened their ports. The push contained `objects`, which `records` have merged.
+    pub(super) fn defer_receipt(
+        &mut self,
+        now: Instant,
+        conn: (WorkerId, ConnId),
+        objects: &[Record],
+        records: &records::Machine,
+        required: EnforcedSerials,
+    ) {
+        let mut conflicts = Vec::new();
+        for pushed in objects {
+            let own = records.record(pushed.kind, &pushed.key);
+            if own.is_none_or(|own| own.value != pushed.value) && conflicts.len() < CONFLICTS_MAX {
+                // A record that does not fit is returned unchanged, which also denies the receipt.
+                conflicts.push(own.unwrap_or(pushed).clone());
+            }
+        }
+        let has_ports = objects.iter().any(|record| record.kind == Kind::PORT);
+        let deadline = now + PUSH_TIMEOUT;
+        // Workers limit the concurrent requests of other nodes, so this bounds the queue.
+        self.deferred_receipts.retain(|receipt| receipt.deadline > now);
+        self.deferred_receipts.push_back(DeferredReceipt {
+            required,
+            conn,
+            conflicts,
+            has_ports,
+            deadline,
+        });
+    }
+
     pub(super) fn record_enforced(&mut self, worker: WorkerId, enforced: EnforcedVersion) {
         let serials = self.enforced_versions.entry(worker).or_default();
         match enforced {
             EnforcedVersion::Objects(serial) => serials.objects = serial,
             EnforcedVersion::Revocations(serial) => serials.revocations = serial,
         }
-    }
-
-    fn pop_receipt(&mut self) -> Option<DeferredReceipt> {
-        self.deferred_receipts.pop_front_if(|receipt| {
-            self.enforced_versions.values().all(|enforced| enforced.covers(receipt.required))
-        })
     }
 
     /// Handles the end of the push for some requests.
@@ -101,18 +150,37 @@ impl Confirmations {
             if let Outcome::Revocation(AppliedEdit::Add(added, _)) = &mut change.outcome
                 && (added.of, &added.normalized().name) == (extension.of, &extension.name)
             {
-                (added.at, change.required_versions) = (added.at.max(extension.at), None);
+                added.at = added.at.max(extension.at);
+                change.required_versions = None;
             }
         }
     }
 
-    /// Removes a change that waits for nothing more, and returns whether it was stored. `latest`
-    /// covers all changes so far.
-    fn pop_confirmed(
+    /// Acknowledges the other nodes' pushes that all workers enforce.
+    pub(super) fn send_receipts(
+        &mut self,
+        io: &mut Io,
+        records: &records::Machine,
+        port_failures: &PortFailures,
+    ) {
+        let is_due = |receipt: &mut DeferredReceipt| {
+            self.enforced_versions.values().all(|enforced| enforced.covers(receipt.required))
+        };
+        while let Some(receipt) = self.deferred_receipts.pop_front_if(is_due) {
+            let mut response = Push(receipt.conflicts);
+            if receipt.has_ports {
+                response.0.extend(port_failures.record(records).cloned());
+            }
+            io.respond_to_peer(receipt.conn, response.encode());
+        }
+    }
+
+    /// Removes a change that waits for nothing more. `latest` covers all changes so far.
+    pub(super) fn pop_confirmed(
         &mut self,
         latest: EnforcedSerials,
         records: &records::Machine,
-    ) -> Option<(RequestId, PendingChange, bool)> {
+    ) -> Option<(RequestId, Confirmed)> {
         let (id, is_stored) = self.pending.iter_mut().find_map(|(id, change)| {
             let goal = change
                 .required_versions
@@ -121,109 +189,88 @@ impl Confirmations {
                 && self.enforced_versions.values().all(|enforced| enforced.covers(goal.0));
             Some((*id, records.is_stored(goal.1).filter(|_| is_in_effect)?))
         })?;
-        Some((id, self.pending.remove(&id)?, is_stored))
+        Some((id, self.pending.remove(&id)?.confirm(is_stored)))
     }
 }
 
 impl EnforcedSerials {
+    pub(super) const fn new(objects: u64, revocations: u64) -> Self {
+        Self { objects, revocations }
+    }
+
     const fn covers(self, required: Self) -> bool {
         self.objects >= required.objects && self.revocations >= required.revocations
     }
 }
 
 impl PendingChange {
-    /// Returns the warning for a change that some known node may lack.
-    fn warning(&self) -> Option<String> {
-        let doubts = self.doubts.as_deref().filter(|doubts| !doubts.is_empty())?;
-        let unanswered = doubts.unanswered.iter().map(|node| format!("{node} did not answer"));
-        let conflicting =
-            doubts.conflicting.iter().map(|node| format!("{node} has a concurrent change"));
-        let findings = unanswered.chain(conflicting).collect();
-        let details = describe_missing(&doubts.roster.missing, findings, &self.caller);
-        Some(format!(
-            "some nodes were unreachable{details}, and apply this change once they reconnect; if \
-             they have changed the same object, the merge can lose a part of either change"
-        ))
-    }
-}
-
-impl ControlPlane {
-    /// Responds to a request once its change is in effect. All nodes must have `records`, whether or
-    /// not this request has written them. The caller must then call [`Self::push_changes`].
-    pub(super) fn await_confirmation(
-        &mut self,
-        request: &Request,
-        outcome: Outcome,
-        records: Vec<Record>,
-    ) {
-        let change = PendingChange {
-            outcome,
-            caller: request.caller.clone(),
-            required_versions: None,
-            doubts: None,
-            deadline: request.deadline,
-        };
-        self.pushes.enqueue(request.id, records);
-        self.records.retry_storage();
-        // Workers limit their open requests, so this bounds the map even if the disk hangs.
-        let now = self.clock.now();
-        self.confirmations.pending.retain(|_, change| change.deadline > now);
-        self.confirmations.pending.insert(request.id, change);
-    }
-
-    /// Acknowledges another node's push once the workers enforce all changes so far.
-    pub(super) fn defer_receipt(
-        &mut self,
-        conn: (WorkerId, ConnId),
-        conflicts: Vec<Record>,
-        has_ports: bool,
-    ) {
-        let now = self.clock.now();
-        let required = self.latest_serials();
-        let deadline = now + PUSH_TIMEOUT;
-        let receipts = &mut self.confirmations.deferred_receipts;
-        // Workers limit the concurrent requests of other nodes, so this bounds the queue.
-        receipts.retain(|receipt| receipt.deadline > now);
-        receipts.push_back(DeferredReceipt { required, conn, conflicts, has_ports, deadline });
-    }
-
-    /// Returns the serial numbers that cover all changes so far.
-    fn latest_serials(&self) -> EnforcedSerials {
-        let objects = self.management.as_ref().map_or(0, |it| it.registry().serial);
-        EnforcedSerials { objects, revocations: self.revocations.serial() }
-    }
-
-    /// Responds to the requests whose changes are in effect.
-    pub(super) fn confirm_changes(&mut self) {
-        while let Some(receipt) = self.confirmations.pop_receipt() {
-            let mut response = Push(receipt.conflicts);
-            if receipt.has_ports {
-                response.0.extend(self.port_failure_record().cloned());
-            }
-            let (worker, to) = receipt.conn;
-            self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes: response.encode() });
+    fn confirm(self, is_stored: bool) -> Confirmed {
+        if !is_stored {
+            return Confirmed::NotStored(
+                Error::from_reason(Reason::Internal, NOT_STORED_MESSAGE).into(),
+            );
         }
-        let latest = self.latest_serials();
-        while let Some((id, change, is_stored)) =
-            self.confirmations.pop_confirmed(latest, &self.records)
-        {
-            let warning = change.warning();
-            let response = match change.outcome {
-                _ if !is_stored => Error::from_reason(Reason::Internal, NOT_STORED_MESSAGE).into(),
-                Outcome::Object(mut output) => {
-                    if let Some(text) = warning.filter(|_| !output.has_warning("nodes_unreachable"))
-                    {
-                        output.add_warning("nodes_unreachable", &text);
-                    }
-                    ports::mark_bind_failure(&mut output, self.unavailable_ports());
-                    output.into()
+        let warning = self.doubts.and_then(|doubts| doubts.warning(&self.caller));
+        match self.outcome {
+            Outcome::Object(mut output) => {
+                if let Some(text) = warning.filter(|_| !output.has_warning("nodes_unreachable")) {
+                    output.add_warning("nodes_unreachable", &text);
                 }
-                Outcome::Revocation(edit) => self.revocation_receipt(edit, warning.as_deref()),
-            };
-            self.respond(id, response);
+                Confirmed::Object(output)
+            }
+            Outcome::Revocation(edit) => Confirmed::Revocation(edit, warning),
         }
     }
 }
+
+/// The maximum number of differing records in a response. The sender pulls the others.
+const CONFLICTS_MAX: usize = 16;
 
 const NOT_STORED_MESSAGE: &str = "the change is in effect, but this node could not store it, so a \
     restart may undo it; check the node's log and state directory, and repeat the request";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::id::{ConnIds, Side};
+    use crate::node::api::admin::Operation;
+    use crate::node::control_plane::test_kit::empty_records;
+
+    #[test]
+    fn response_waits_for_the_push_and_for_every_worker() {
+        let records = empty_records();
+        let latest = EnforcedSerials::new(0, 1);
+        let request = Request::new(Caller::Anonymous, Operation::RenewCertificate(String::new()));
+        // Each of the three acknowledgments comes last once.
+        for last in 0..3 {
+            let mut confirmations = Confirmations::new(2);
+            let outcome = Outcome::Revocation(AppliedEdit::Remove(Vec::new()));
+            confirmations.defer_response(Instant::ZERO, &request, outcome);
+            for step in 1..=3 {
+                assert!(confirmations.pop_confirmed(latest, &records).is_none());
+                match (last + step) % 3 {
+                    2 => confirmations.on_pushed(&[request.id], &Arc::default()),
+                    worker => confirmations
+                        .record_enforced(WorkerId(worker), EnforcedVersion::Revocations(1)),
+                }
+            }
+            let confirmed = confirmations.pop_confirmed(latest, &records);
+            assert!(matches!(confirmed, Some((_, Confirmed::Revocation(_, None)))));
+        }
+    }
+
+    #[test]
+    fn push_is_acknowledged_once_the_workers_enforce_it() {
+        let records = empty_records();
+        let port_failures = PortFailures::new("a");
+        let mut io = Io::new(Instant::ZERO, 1);
+        let mut confirmations = Confirmations::new(1);
+        let conn = (WorkerId(0), ConnIds::new(Side::Accepted).issue());
+        confirmations.defer_receipt(Instant::ZERO, conn, &[], &records, EnforcedSerials::new(2, 0));
+        for serial in 1..=2 {
+            confirmations.record_enforced(WorkerId(0), EnforcedVersion::Objects(serial));
+            confirmations.send_receipts(&mut io, &records, &port_failures);
+            assert_eq!(io.has_actions(), serial == 2);
+        }
+    }
+}

@@ -1,74 +1,86 @@
-//! The control plane of a node: routing table, cluster membership and shutdown.
+//! The control plane of a node: routing table, replicated state, cluster membership and shutdown.
 //!
-//! Each part queues its actions, and a `pump` method performs them. Some orders matter:
+//! [`ControlPlane`] only passes inputs and results between its parts. Each part owns its state, and
+//! either queues actions for the control plane to pass on, or writes to the shared [`Io`].
 //!
-//! 1. Every write to the records is followed by `pump_records`, which passes the changes to their
-//!    features. `pump_history` does that itself.
-//! 2. `pump` runs gossip, whose events change routes and records. `poll` calls it only while no
-//!    action is queued, so `tick` must call it too, after the parts that can advertise something.
-//! 3. `pump_management` follows both. It publishes the registry that `pump_records` has updated,
-//!    and only then can `confirm_changes` respond. `pump_write_lock` precedes both, because it runs
-//!    the changes. `pump_queries` follows each input of a query.
-//! 4. Routes and revocations are published last, once for any number of changes. Held calls return
-//!    to their workers after the routes that they have waited for.
+//! | File | What it connects |
+//! | --- | --- |
+//! | `inputs.rs` | Messages and gossip's events, to the parts that handle them |
+//! | `pumps.rs` | The parts to each other, in a fixed order |
+//! | `replication.rs` | The records, to the features that store data in them |
+//! | `admin.rs` | Requests of the admin API, to the queries and to the other parts |
+//! | `changes.rs` | A change of access, to the write lock, the push and the confirmation |
+//!
+//! A new routing signal goes into [`routing`], a new drain step into [`lifecycle`], and a new limit
+//! into [`limits`].
 
-mod acme;
+// The methods of `ControlPlane`.
 mod admin;
+mod changes;
+mod inputs;
+mod pumps;
+mod replication;
+
+// Its parts.
+mod acme;
 mod bootstrap;
-mod cluster;
-mod cluster_events;
 mod confirmations;
-mod domains;
+mod departures;
+mod diagnostics;
 mod history;
-mod known_nodes;
+mod io;
 mod lifecycle;
 mod limits;
-mod management;
-mod peer_request;
+mod membership;
 mod ports;
-mod publication;
 mod pushes;
-mod reachability;
-mod replication;
 mod restart;
 pub(crate) mod revocations;
 mod routing;
-mod seeds;
-mod tenants;
-#[cfg(test)]
-mod test_kit;
 mod usage;
-mod watchdog;
 mod write_lock;
 
+#[cfg(test)]
+mod test_kit;
+
 use crate::access::auth::index::Index;
-use crate::access::auth::{Revocation, Revoked};
 use crate::access::quotas::Quota;
-use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::id::ConnId;
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use crate::basics::time::{Instant, Monotonic};
-use crate::cluster::history::{History, Input as HistoryInput};
-use crate::cluster::management::port::BindFailures;
-use crate::cluster::management::usage::Ledger;
+use crate::basics::time::Instant;
+use crate::cluster::history::History;
+use crate::cluster::management::usage::by_day;
 use crate::cluster::{gossip, records};
-use crate::interface::event::{self, Events};
+use crate::interface::event::Event;
 use crate::interface::host::{Action, Host, Input};
-use crate::node::api::admin::queries::{self, Queries};
+use crate::node::api::admin::queries::Queries;
 use crate::node::api::management::{LastUse, Management};
-use crate::node::message::{DriverRequest, Message, ToControlPlane, ToWorker};
-use crate::node::model::clocks::{Clocks, SkewLog};
+use crate::node::message::{Message, ToControlPlane, ToVerifier};
 use crate::node::model::config::{ConfigError, NodeConfig};
+use crate::node::model::roster::SILENCE;
 use crate::node::model::snapshot::Snapshot;
-use crate::proxy::traffic::Counts;
+use crate::node::model::stored_state::StoredState;
+use crate::proxy::traffic::{self, Counts, Totals};
 use crate::routing::{RouteKey, Routes};
-use cluster::Cluster;
+use acme::Acme;
+use bootstrap::Bootstrap;
+use confirmations::Confirmations;
+use diagnostics::Diagnostics;
+use history::Recorder;
+use io::Io;
 use lifecycle::Lifecycle;
 use limits::Limiter;
-use revocations::{Input as RevocationsInput, Revocations};
-use routing::{Routing, Signal};
+use membership::Membership;
+use ports::PortFailures;
+use pushes::Pushes;
+use restart::Restart;
+use revocations::Revocations;
+use routing::Routing;
+use usage::Usage;
+use write_lock::WriteLock;
 
 /// The control plane of a node.
 ///
@@ -80,42 +92,35 @@ use routing::{Routing, Signal};
 /// describes how to run it.
 #[derive(Debug)]
 pub struct ControlPlane {
-    workers: u16,
+    config: Arc<NodeConfig>,
     snapshot: Arc<Snapshot>,
-    /// For metrics: when a certificate's renewal is overdue, by port name.
-    renewal_deadlines: BTreeMap<&'static str, u64>,
-    /// The digests of the settings that all nodes should share.
-    config_digests: crate::node::api::problems::Digests,
-    file_status: crate::node::api::problems::FileStatus,
-    acme: acme::Acme,
+    io: Io,
+    membership: Membership,
     routing: Routing,
-    /// Whether the node started as a member of a cluster, all of whose nodes may have stopped.
-    may_follow_outage: bool,
-    traffic: crate::proxy::traffic::Store,
-    usage_ledger: Ledger,
-    usage_handover: usage::Handover,
-    records: records::Machine,
-    bootstrap: bootstrap::Bootstrap,
-    history: Option<Box<History>>,
-    revocations: Revocations,
-    write_lock: write_lock::WriteLock,
-    pushes: pushes::Pushes,
-    confirmations: confirmations::Confirmations,
-    management: Option<Management>,
-    /// The public ports on which each worker cannot listen.
-    port_failures: BTreeMap<WorkerId, BindFailures>,
-    queries: Queries,
-    credential_last_use: LastUse,
     limiter: Limiter,
     lifecycle: Lifecycle,
-    /// The cluster state, or `None` if the node is in no cluster.
-    cluster: Option<Cluster>,
-    clock: Monotonic,
-    skew_log: SkewLog,
-    watchdog: watchdog::Watchdog,
-    actions: VecDeque<Action<Message>>,
-    events: Events,
-    config: Arc<NodeConfig>,
+    restart: Restart,
+
+    // The records, and the features that store data in them.
+    records: records::Machine,
+    bootstrap: Bootstrap,
+    management: Option<Management>,
+    revocations: Revocations,
+    recorder: Recorder,
+    acme: Acme,
+    usage: Usage,
+    credential_last_use: LastUse,
+    port_failures: PortFailures,
+
+    // The steps of a change of access.
+    write_lock: WriteLock,
+    pushes: Pushes,
+    confirmations: Confirmations,
+
+    // Reporting.
+    queries: Queries,
+    traffic: traffic::Store,
+    diagnostics: Diagnostics,
 }
 
 impl ControlPlane {
@@ -134,76 +139,55 @@ impl ControlPlane {
 
     /// Creates the control plane for the released constructors, which cannot fail.
     pub(crate) fn new_unchecked(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
-        let workers = config.workers;
         let shared = config.to_shared();
-        let gossip = config.gossip.as_ref();
-        let mut records =
-            records::Options::new(gossip.map_or(config.instance_id, |gossip| gossip.boot));
-        records.reconcile = crate::cluster::management::reconcile;
-        if let Some(gossip) = gossip {
-            records.share_secrets = !gossip.keys.is_empty();
+        let options = records_options(config);
+        let mut records = records::Machine::new(options);
+        if config.storage.is_some() {
+            records.enable_storage();
         }
-        let join = |gossip| Cluster::new(now, gossip, config, seed);
-        let history = |options| {
-            let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
-            let me = (config.instance_id, &*config.node_id);
-            Box::new(History::new(now, config.build_info.started_ms + elapsed, me, options, seed))
-        };
+        let bootstrap = Bootstrap::new(config, &mut records);
+        let mut traffic = traffic::Store::default();
+        traffic.enable_endpoint_labels(config.endpoint_metrics);
         let mut node = Self {
-            workers,
+            config: Arc::clone(&shared),
             snapshot: Snapshot::initial(config),
-            renewal_deadlines: BTreeMap::new(),
-            config_digests: BTreeMap::new(),
-            file_status: crate::node::api::problems::FileStatus::default(),
-            acme: acme::Acme::new(config.acme),
+            io: Io::new(now, config.workers),
+            membership: Membership::new(now, config, seed),
             routing: Routing::new(config, seed),
-            may_follow_outage: gossip.is_some() && !config.starts_single(),
-            traffic: crate::proxy::traffic::Store::default(),
-            usage_ledger: Ledger::new(
-                seed.fork_at("usage", config.instance_id.0).into_rng().next_u32(),
-            ),
-            usage_handover: usage::Handover::default(),
-            records: records::Machine::new(records),
-            bootstrap: bootstrap::Bootstrap::new(config),
-            history: config.history.clone().map(history),
-            write_lock: write_lock::WriteLock::new(records.instance),
-            pushes: pushes::Pushes::default(),
-            confirmations: confirmations::Confirmations::new(workers),
-            revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
-            management: config.management.then(|| Management::new(config, seed)),
-            port_failures: BTreeMap::new(),
-            queries: Queries::new(workers, Arc::clone(&shared)),
-            credential_last_use: LastUse::default(),
             limiter: Limiter::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::new(Arc::clone(&shared)),
-            cluster: config.gossip.clone().map(join),
-            clock: Monotonic::starting_at(now),
-            skew_log: SkewLog::default(),
-            watchdog: watchdog::Watchdog::default(),
-            actions: VecDeque::new(),
-            events: Events::default(),
-            config: shared,
+            restart: Restart::new(config),
+            records,
+            bootstrap,
+            management: config.management.then(|| Management::new(config, seed)),
+            revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
+            recorder: Recorder::new(now, config, seed),
+            acme: Acme::new(config),
+            usage: Usage::new(config.instance_id, seed),
+            credential_last_use: LastUse::default(),
+            port_failures: PortFailures::new(&config.node_id),
+            write_lock: WriteLock::new(options.instance),
+            pushes: Pushes::default(),
+            confirmations: Confirmations::new(config.workers),
+            queries: Queries::new(config.workers, shared),
+            traffic,
+            diagnostics: Diagnostics::new(config),
         };
-        let level = format!("{:?}", config.security_level);
-        node.config_digests.insert("security-level".into(), Some(level));
-        node.traffic.enable_endpoint_labels(config.endpoint_metrics);
         if let Some(stored) = &config.storage {
-            node.records.enable_storage();
-            if stored.records.is_empty() && config.starts_empty() {
-                node.mark_storage_incomplete();
-            }
-            node.handle(now, Input::Wall(stored.now));
-            node.receive(now, ToControlPlane::Restore(stored.records.to_vec()));
-            node.publish_registry();
-            for revocation in &stored.revocations {
-                node.receive(now, ToControlPlane::Revoked(revocation.clone()));
-            }
+            node.restore(now, stored);
         }
-        node.resume_single_server(now, config);
-        if node.cluster.is_none() {
+        node.resume_single_server(now);
+        if config.gossip.is_none() {
             node.mark_ready();
         }
         node
+    }
+
+    /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
+    /// restores revocations must deliver this message before it starts the workers.
+    #[doc(hidden)]
+    pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
+        self.revocations.take_update().map(|update| ToVerifier::UpdateRevocations(update.into()))
     }
 
     /// Returns the current configuration.
@@ -214,7 +198,7 @@ impl ControlPlane {
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.
     pub fn gossip(&self) -> Option<&gossip::Machine> {
-        self.cluster.as_ref().map(|cluster| &cluster.gossip)
+        self.membership.gossip()
     }
 
     /// Returns the node's replicated records.
@@ -226,6 +210,18 @@ impl ControlPlane {
     /// Returns the node's current routing table.
     pub fn routes(&self) -> &Routes {
         self.routing.routes()
+    }
+
+    /// Returns the node's history, if it keeps one.
+    #[doc(hidden)]
+    pub fn history(&self) -> Option<&History> {
+        self.recorder.history()
+    }
+
+    /// Returns whether the node reports that it is ready. For the simulator.
+    #[doc(hidden)]
+    pub fn is_ready(&self) -> bool {
+        self.lifecycle.is_serving() && !self.snapshot.registry.is_pending
     }
 
     /// Returns the number of units of a quota that the node's connections have reserved.
@@ -241,287 +237,55 @@ impl ControlPlane {
         self.traffic.labeled_counters()
     }
 
-    pub(in crate::node) fn clocks(&self) -> Clocks<'_> {
-        Clocks::new(self.clock.now(), &self.config.node_id, self.gossip())
+    /// Returns the sum of a tenant's usage in this node's records, whatever its dates.
+    #[doc(hidden)]
+    pub fn usage(&self, tenant: &str) -> Totals {
+        let days = by_day(&self.records, &self.snapshot.registry, tenant, ("", "~"));
+        let mut sum = Totals::default();
+        for day in days.into_values() {
+            sum.add(day);
+        }
+        sum
     }
 
     /// Returns the revocations of tokens, in the form that the verifier enforces.
     pub(super) fn active_revocations(&self) -> Index {
-        let active = self.revocations.list.active.all().iter();
-        let of_tokens = active.filter(|revocation| revocation.of != Revoked::Tunnels);
-        of_tokens.map(Revocation::normalized).collect::<BTreeSet<_>>().into()
+        self.revocations.of_tokens()
     }
 
-    pub(super) const fn worker_count(&self) -> u16 {
-        self.workers
+    pub(super) fn worker_count(&self) -> u16 {
+        self.config.workers
     }
 
-    #[expect(clippy::too_many_lines, reason = "one arm for each message")]
-    fn receive(&mut self, now: Instant, message: ToControlPlane) {
-        match message {
-            ToControlPlane::UpstreamChanged(change) => {
-                self.update_routing(|routing, cx| routing.on_local_upstream(cx, &change));
-            }
-            ToControlPlane::Shortcut { endpoint, target, bypassed_node } => {
-                let key = RouteKey::http(endpoint);
-                self.update_routing(|routing, cx| {
-                    routing.on_shortcut(cx, &key, target, bypassed_node)
-                });
-            }
-            ToControlPlane::AgentRestricted(target, restrictions) => {
-                self.routing.on_agent_restricted(target, restrictions);
-            }
-            ToControlPlane::AgentDeclared(target, declaration) => {
-                self.routing.on_agent_declared(target, declaration);
-            }
-            ToControlPlane::AgentState { endpoint, target, state } => {
-                self.signal(Signal::AgentState(endpoint, target, state));
-            }
-            ToControlPlane::AgentDistance { endpoint, target, distance } => {
-                self.signal(Signal::AgentDistance(endpoint, target, distance));
-            }
-            ToControlPlane::TunnelSilence { endpoint, target, is_silent } => {
-                self.signal(Signal::TunnelSilence { endpoint, target, is_silent });
-            }
-            ToControlPlane::LinkSilence { node, is_silent } => {
-                if is_silent {
-                    self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, node));
-                }
-                self.signal(Signal::LinkSilence { node, is_silent });
-            }
-            ToControlPlane::LinkLost(node) => {
-                self.cluster.iter_mut().for_each(|cluster| cluster.on_link_failure(now, node));
-                self.send_to_gossip(gossip::Input::LinkLost(node));
-                self.signal(Signal::LinkLost(node));
-            }
-            ToControlPlane::Ejection(ejection) => self.signal(Signal::Ejection(ejection)),
-            ToControlPlane::TargetBusy(target) => self.signal(Signal::Busy(target)),
-            ToControlPlane::SuspectTunnel(target) => {
-                self.update_routing(|routing, _| routing.suspect_tunnel(target));
-            }
-            ToControlPlane::ClearSuspicion(target) => {
-                self.update_routing(|routing, _| routing.clear_suspicion(target));
-                self.update_limiter(Limiter::resolve_deferred);
-            }
-            ToControlPlane::FindUpstream(call) => {
-                self.update_routing(|routing, cx| routing.find_upstream(cx, call));
-            }
-            ToControlPlane::AskedToMove(endpoints) => self.routing.on_asked_to_move(now, endpoints),
-            ToControlPlane::MoveAgents { worker, since } => {
-                self.update_routing(|routing, _| routing.on_worker_overloaded(now, worker, since));
-            }
-            ToControlPlane::SyncRequest { worker, conn, bytes } => {
-                self.on_sync_request(worker, conn, bytes);
-            }
-            ToControlPlane::AdminRequest(request) => {
-                match self.limiter.admit_api_request(now, &request) {
-                    Ok(()) => self.handle_admin_request(request),
-                    Err(refusal) => self.respond(request.id, refusal),
-                }
-            }
-            ToControlPlane::QueryResult(id, job) => {
-                self.send_to_queries(queries::Input::WorkerPart(id, job));
-            }
-            ToControlPlane::CertificateRenewal(port, 0) => _ = self.renewal_deadlines.remove(port),
-            ToControlPlane::CertificateRenewal(port, at) => {
-                _ = self.renewal_deadlines.insert(port, at);
-            }
-            ToControlPlane::Certificates(update) => self.update_certificates(update),
-            ToControlPlane::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
-            // Programs that use the released API send the same rules once per worker.
-            ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
-            ToControlPlane::Rules(rules) => {
-                self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
-                self.update_routing(Routing::on_file_rules_changed);
-            }
-            ToControlPlane::ErrorPage(page) => {
-                self.publish_snapshot(|snapshot| snapshot.error_page = page);
-            }
-            ToControlPlane::Login(login) => {
-                self.publish_snapshot(|snapshot| snapshot.login = Some(login));
-            }
-            ToControlPlane::FileStatus(status) => self.file_status = status,
-            ToControlPlane::ConfigDigest(key, digest) => {
-                _ = self.config_digests.insert(key, digest);
-            }
-            ToControlPlane::Drain => self.update_lifecycle(Lifecycle::drain),
-            ToControlPlane::Draining(calls) => {
-                self.update_lifecycle(|lifecycle, _| lifecycle.on_worker_draining(calls));
-            }
-            ToControlPlane::Activity(activity) => {
-                self.update_lifecycle(|lifecycle, _| lifecycle.on_activity(now, activity));
-            }
-            ToControlPlane::AgentReturned(endpoint) => {
-                self.update_lifecycle(|lifecycle, cx| lifecycle.on_agent_returned(cx, endpoint));
-            }
-            ToControlPlane::WorkerIdle(worker) => {
-                self.update_lifecycle(|lifecycle, _| lifecycle.on_worker_idle(now, worker));
-            }
-            ToControlPlane::Closed(calls) => {
-                self.update_lifecycle(|lifecycle, _| lifecycle.on_worker_closed(calls));
-            }
-            ToControlPlane::Revoked(extension) => {
-                self.confirmations.extend_revocation(&extension);
-                self.send_to_revocations(RevocationsInput::Import(extension));
-            }
-            ToControlPlane::PortFailures(worker, failures) => {
-                self.on_port_failures(worker, failures);
-            }
-            ToControlPlane::Enforced(worker, enforced) => {
-                self.confirmations.record_enforced(worker, enforced);
-            }
-            ToControlPlane::TrustedIssuers(all) => {
-                self.send_to_revocations(RevocationsInput::Issuers(all));
-            }
-            ToControlPlane::CredentialUsed(key) => self.credential_last_use.on_used(now, key),
-            ToControlPlane::CredentialsInUse(keys) => {
-                self.credential_last_use.on_survey_response(now, keys);
-            }
-            ToControlPlane::ClusterKeys(keys) => {
-                if let Some(cluster) = &mut self.cluster {
-                    cluster.gossip.set_keys(keys);
-                }
-            }
-            ToControlPlane::Restore(records) => {
-                self.send_to_records(records::Input::Restore(records));
-            }
-            ToControlPlane::Stored(success) => {
-                self.send_to_records(records::Input::Stored(success));
-            }
-            ToControlPlane::History(input) => self.send_to_history(*input),
-            ToControlPlane::Traffic(batch) => self.count_traffic(now, batch),
-            ToControlPlane::Quota(request) => {
-                self.update_limiter(|limiter, cx| limiter.on_quota_request(cx, request))
-            }
-            ToControlPlane::RateUsage(worker, usage) => {
-                self.update_limiter(|limiter, _| limiter.on_rate_usage(now, worker, usage));
-            }
-        }
-    }
-
-    fn signal(&mut self, signal: Signal) {
-        self.update_routing(|routing, cx| routing.on_signal(cx, signal));
-    }
-
-    /// Passes an input to the routing, and performs the resulting actions.
-    fn update_routing(&mut self, input: impl FnOnce(&mut Routing, &routing::Context<'_>)) {
-        let now = self.clock.now();
-        let peers = cluster::peers_of(self.cluster.as_ref());
-        let cx = routing::Context { now, config: &self.config, snapshot: &self.snapshot, peers };
-        input(&mut self.routing, &cx);
-        while let Some(action) = self.routing.poll() {
-            match action {
-                routing::Action::Send(worker, message) => self.send_to_worker(worker, message),
-                routing::Action::Broadcast(message) => self.broadcast(&message),
-                routing::Action::Advertise(entry) => self.advertise(entry),
-                routing::Action::Log(event) => self.actions.push_back(Action::Note(event)),
-                routing::Action::Event(event) => self.events.push(event),
-                routing::Action::RouteChanged { change, tunnels, is_online } => {
-                    self.limiter.on_route_changed(&change);
-                    self.send_to_history(HistoryInput::Online(change.key.id.clone(), is_online));
-                    self.lifecycle.on_route_changed(now, &change.key, &tunnels);
-                }
-                routing::Action::TunnelClosed(key) => {
-                    self.lifecycle.on_tunnel_closed(now, &key);
-                }
-                routing::Action::LastUpstreamLost(key) => {
-                    self.traffic.on_last_upstream_lost(now, &key)
-                }
-                routing::Action::SuspicionCleared(worker, conn) => {
-                    self.limiter.resume_counting((worker, conn))
-                }
-            }
-        }
-    }
-
-    /// Passes an input to the lifecycle, and performs the resulting actions.
-    fn update_lifecycle(&mut self, input: impl FnOnce(&mut Lifecycle, &lifecycle::Context<'_>)) {
-        let peers = cluster::peers_of(self.cluster.as_ref());
-        let cx = lifecycle::Context { now: self.clock.now(), routes: self.routing.routes(), peers };
-        input(&mut self.lifecycle, &cx);
-        while let Some(action) = self.lifecycle.poll() {
-            match action {
-                lifecycle::Action::Send(worker, message) => self.send_to_worker(worker, message),
-                lifecycle::Action::Broadcast(message) => self.broadcast(&message),
-                lifecycle::Action::Log(event) => self.actions.push_back(Action::Note(event)),
-                lifecycle::Action::Event(event) => self.events.push(event),
-                lifecycle::Action::History(input) => self.send_to_history(input),
-                lifecycle::Action::Gossip(input) => self.send_to_gossip(input),
-                lifecycle::Action::HandOverAndLeave => self.hand_over_and_leave(),
-                lifecycle::Action::FlushStorage => {
-                    self.usage_ledger.flush(&self.snapshot.registry, &mut self.records);
-                    if let Some(batch) = self.records.final_batch() {
-                        self.actions.push_back(DriverRequest::Store(batch).send());
-                    }
-                }
-                lifecycle::Action::Done => self.actions.push_back(Action::Done),
-            }
-        }
-    }
-
-    /// Passes an input to the limiter, and performs the resulting actions.
-    fn update_limiter(&mut self, input: impl FnOnce(&mut Limiter, &limits::Context<'_>)) {
-        let cx = limits::Context {
-            now: self.clock.now(),
-            routes: self.routing.routes(),
-            registry: &self.snapshot.registry,
-            suspected_tunnels: self.routing.suspected_tunnels(),
-        };
-        input(&mut self.limiter, &cx);
-        while let Some(action) = self.limiter.poll() {
-            match action {
-                limits::Action::Send(worker, message) => self.send_to_worker(worker, message),
-                limits::Action::Broadcast(message) => self.broadcast(&message),
-                limits::Action::SuspectOtherTunnels(endpoint, new) => {
-                    self.update_routing(|routing, _| routing.suspect_other_tunnels(&endpoint, new));
-                }
-            }
-        }
-    }
-
-    /// Passes the changes of plain names to the registry and to the other nodes.
-    fn pump_plain_names(&mut self) {
-        while let Some((name, tenant)) = self.limiter.poll_plain_name_charge(self.clock.now()) {
-            if let Some(management) = &mut self.management {
-                management.set_plain_name_user(&name, tenant);
-            }
-        }
-        while let Some(entry) = self.limiter.poll_advertisement() {
-            self.advertise(entry);
-            self.pump();
-        }
-    }
-
-    fn may_rebalance(&self) -> bool {
-        self.cluster.is_some() && self.lifecycle.is_serving()
-    }
-
-    fn mark_ready(&mut self) {
-        // The ACME client must have the domains before it confirms their certificates.
+    fn restore(&mut self, now: Instant, stored: &StoredState) {
+        self.handle(now, Input::Wall(stored.now));
+        self.receive(now, ToControlPlane::Restore(stored.records.to_vec()));
         self.publish_registry();
-        let (me, cluster) = (&self.config.node_id, self.cluster.as_ref());
-        let is_joining = self.lifecycle.is_joining();
-        if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {
-            self.lifecycle.start_serving();
-            self.send_to_history(HistoryInput::Ready);
-            if self.may_follow_outage {
-                self.resume_after_outage();
-            }
-            self.publish_revocations();
-            self.pump_management();
-            self.log_missing_rules();
-            self.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
+        for revocation in &stored.revocations {
+            self.receive(now, ToControlPlane::Revoked(revocation.clone()));
         }
     }
 
-    fn send_to_worker(&mut self, to: WorkerId, message: ToWorker) {
-        self.actions.push_back(message.send(to));
+    /// Prepares a single server for the agents of its previous run.
+    fn resume_single_server(&mut self, now: Instant) {
+        if let Some(expected) = self.restart.expected_at_start(now, self.history()) {
+            self.routing.expect(expected);
+        }
+        if self.restart.mark_single(&mut self.records) {
+            self.pump_records();
+        }
     }
 
-    fn broadcast(&mut self, message: &ToWorker) {
-        for worker in (0..self.workers).map(WorkerId) {
-            self.send_to_worker(worker, message.clone());
+    /// Advances the clock, after checking whether the process has been paused.
+    fn advance_clock(&mut self, now: Instant) -> Instant {
+        // The first test spares most inputs the computation of the deadline.
+        if now.since(self.io.now()) >= SILENCE
+            && let Some(due) = self.deadline()
+            && self.diagnostics.detect_pause(&mut self.io, now, due)
+        {
+            self.records.on_resumed(now);
         }
+        self.io.advance(now)
     }
 }
 
@@ -530,106 +294,46 @@ impl Machine for ControlPlane {
     type Action = Action<Message>;
 
     fn handle(&mut self, now: Instant, input: Input<Message>) {
-        self.detect_pause(now);
-        let now = self.clock.advance(now);
+        let now = self.advance_clock(now);
         if self.lifecycle.is_stopped() {
             return;
         }
         if let Input::Wall(unix_time) = input {
-            self.traffic.align_to_wall_clock(now, unix_time);
-            let before = self.records.unix_time();
-            self.send_to_records(records::Input::UnixTime(unix_time));
-            self.set_history_time(before, unix_time);
-            if let Some(Cluster { gossip, .. }) = &mut self.cluster {
-                gossip.set_unix_time(unix_time);
-                let clocks = Clocks::new(now, &self.config.node_id, Some(gossip));
-                self.skew_log.update(now, &clocks, &mut self.events);
-            }
-            let unix =
-                unix_time.as_unix().saturating_add_signed(self.clocks().local_clock_correction());
-            self.send_to_revocations(RevocationsInput::Time(unix));
-            self.run_watchdog(now);
+            self.on_wall_clock(now, unix_time);
         } else if let Input::Letter(message) = input {
             let Message::ControlPlane(message) = message else {
                 return message.report_misaddressed();
             };
             self.receive(now, message);
-        } else if let Some(cluster) = &mut self.cluster {
-            cluster.handle(now, input);
+        } else {
+            self.membership.handle(now, input);
         }
     }
 
     fn tick(&mut self, now: Instant) {
-        self.detect_pause(now);
-        // Use the gossip deadline to detect that the process was suspended, for example by SIGSTOP.
-        // That deadline is always set in the near future, so it is long overdue only after a
-        // suspension.
-        let due = self.gossip().and_then(Machine::deadline);
-        let now = self.clock.advance(now);
-        self.routing.tick(now, due);
-        self.traffic.tick(now);
-        self.update_lifecycle(|lifecycle, _| lifecycle.expire_stage(now));
-        if let Some(cluster) = &mut self.cluster {
-            cluster.tick(now);
-        }
-        // Finish the work that was due now, so that `deadline` does not return a time in the past.
-        if !self.lifecycle.is_stopped() {
-            self.queries.tick(now);
-            self.pump_queries();
-            self.tick_management();
-            self.tick_history(now);
-            self.tick_usage(now);
-            self.tick_last_use(now);
-            self.records.tick(now);
-            self.pump_records();
-            self.pump();
-            // An early tick must have no effect, and gossip's timers are frequent enough.
-            if due.is_some_and(|due| due <= now) {
-                self.publish_cut_off();
-            }
-            self.update_limiter(Limiter::resolve_deferred);
-        }
-        if self.may_rebalance() {
-            self.update_routing(Routing::rebalance);
-        }
-        self.update_lifecycle(Lifecycle::tick);
-        self.routing.release_pending_calls(now);
+        let now = self.advance_clock(now);
+        self.run_timers(now);
     }
 
     fn poll(&mut self) -> Option<Action<Message>> {
-        if self.actions.is_empty() && !self.lifecycle.is_stopped() {
-            self.pump();
-        }
-        if !self.lifecycle.is_stopped() {
-            self.pump_write_lock();
-            self.pump_management();
-            self.confirm_changes();
-        }
-        // `Done` must be the last action that the driver receives.
-        if !self.lifecycle.is_stopped() {
-            self.update_routing(|routing, cx| routing.publish_routes(cx.now));
-            self.publish_revocations();
-            self.update_lifecycle(Lifecycle::advance_evacuation);
-            self.update_routing(|routing, _| routing.return_calls());
-        }
-        self.actions.pop_front()
+        self.run_pumps();
+        self.io.poll()
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let cluster = self.cluster.as_ref();
         let parts = [
             self.lifecycle.deadline(),
+            self.membership.deadline(),
             self.routing.deadline(),
-            self.limiter.deadline(),
-            self.credential_last_use.deadline(),
-            self.records.deadline(),
-            self.queries.deadline(),
-            self.management.as_ref().and_then(Management::deadline),
-            self.history().and_then(Machine::deadline),
-            self.traffic.deadline(),
-            self.usage_ledger.deadline(),
-            cluster.and_then(Cluster::deadline),
             self.routing.rebalance_deadline().filter(|_| self.may_rebalance()),
+            self.limiter.deadline(),
+            self.records.deadline(),
+            self.management.as_ref().and_then(Management::deadline),
+            self.recorder.deadline(),
+            self.usage.deadline(),
+            self.credential_last_use.deadline(),
+            self.queries.deadline(),
+            self.traffic.deadline(),
         ];
         parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_stopped())
     }
@@ -642,14 +346,25 @@ impl Host for ControlPlane {
         if self.lifecycle.is_stopped() {
             return None;
         }
-        self.cluster.as_ref()?.outbox(conn)
+        self.membership.outbox(conn)
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.read_capacity(conn))
+        self.membership.read_capacity(conn)
     }
 
-    fn poll_event(&mut self) -> Option<event::Event> {
-        self.events.poll()
+    fn poll_event(&mut self) -> Option<Event> {
+        self.io.events().poll()
     }
+}
+
+fn records_options(config: &NodeConfig) -> records::Options {
+    let gossip = config.gossip.as_ref();
+    let mut records =
+        records::Options::new(gossip.map_or(config.instance_id, |gossip| gossip.boot));
+    records.reconcile = crate::cluster::management::reconcile;
+    if let Some(gossip) = gossip {
+        records.share_secrets = !gossip.keys.is_empty();
+    }
+    records
 }

@@ -1,14 +1,14 @@
 //! Sends changes to the other nodes, and collects their acknowledgments
 //! (`spec/records.md#pushing-changes`).
 
-use super::ControlPlane;
-use super::peer_request::Purpose;
-use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use super::membership::Purpose;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::cluster::records::{Input, Kind, Push, Record};
-use crate::node::api::admin::RequestId;
-use crate::node::message::ToWorker;
+use crate::cluster::records::{self, Kind, Push, Record};
+use crate::node::api::admin::{Caller, RequestId};
+use crate::node::api::node_view::describe_missing;
 use crate::node::model::roster::Roster;
+use crate::routing::Peers;
 
 /// The changes that have not been sent yet, and the pushes in flight.
 #[derive(Default, Debug)]
@@ -17,6 +17,28 @@ pub(super) struct Pushes {
     queued_keys: BTreeSet<RecordKey>,
     in_flight: BTreeMap<u64, OpenPush>,
     last_id: u64,
+    actions: VecDeque<Action>,
+}
+
+/// The other nodes at the start of a push.
+pub(super) struct Audience<'a> {
+    pub(super) peers: &'a Peers,
+    pub(super) roster: Roster,
+    /// The nodes that are expected to acknowledge a push.
+    pub(super) recipients: Vec<(InstanceId, SocketAddr)>,
+}
+
+/// An output of [`Pushes`].
+#[derive(Debug)]
+pub(super) enum Action {
+    /// Send a request, and report its result with [`Pushes::on_response`].
+    Send(Purpose, SocketAddr),
+    /// Merge the records with which another node has responded.
+    Merge(Push),
+    /// A push of changes that have needed the write lock has ended.
+    ReleaseLock,
+    /// The push for these requests has ended.
+    Finished(Vec<RequestId>, Arc<Doubts>),
 }
 
 type RecordKey = (Kind, Arc<[u8]>);
@@ -37,11 +59,11 @@ struct OpenPush {
 #[derive(Default, Debug)]
 pub(super) struct Doubts {
     /// The nodes that were already missing when the change was made.
-    pub(super) roster: Roster,
+    roster: Roster,
     /// The other nodes that have not granted the write lock or acknowledged the change.
-    pub(super) unanswered: BTreeSet<String>,
+    unanswered: BTreeSet<String>,
     /// The nodes that have another version of a changed object.
-    pub(super) conflicting: BTreeSet<String>,
+    conflicting: BTreeSet<String>,
 }
 
 impl Pushes {
@@ -50,145 +72,167 @@ impl Pushes {
         self.queued_requests.push(request);
         self.queued_keys.extend(records.into_iter().map(|record| (record.kind, record.key)));
     }
-}
 
-impl Doubts {
-    pub(super) fn is_empty(&self) -> bool {
-        self.roster.is_complete() && self.unanswered.is_empty() && self.conflicting.is_empty()
-    }
-}
-
-impl ControlPlane {
     /// Sends the queued records to all nodes that respond. If the changes have needed the write
     /// lock, `ungranted` has the nodes that have not granted it.
-    pub(super) fn push_changes(&mut self, ungranted: Option<&BTreeSet<InstanceId>>) {
-        let requests = core::mem::take(&mut self.pushes.queued_requests);
-        let keys = core::mem::take(&mut self.pushes.queued_keys);
-        let bodies = self.encode_pushes(&keys);
-        let recipients = if bodies.is_empty() { Vec::new() } else { self.push_recipients() };
-        let name = |node: &InstanceId| {
-            super::cluster::peers_of(self.cluster.as_ref()).get(node).map(|peer| peer.id.clone())
-        };
+    pub(super) fn start(
+        &mut self,
+        records: &records::Machine,
+        audience: Audience<'_>,
+        ungranted: Option<&BTreeSet<InstanceId>>,
+    ) {
+        let Audience { peers, roster, recipients } = audience;
+        let keys = core::mem::take(&mut self.queued_keys);
+        let bodies = encode_pushes(&keys, records);
+        let name = |node: &InstanceId| peers.get(node).map(|peer| peer.id.clone());
         let doubts = Doubts {
-            roster: self.roster(),
+            roster,
             unanswered: ungranted.into_iter().flatten().filter_map(name).collect(),
             conflicting: BTreeSet::new(),
         };
         let push = OpenPush {
-            requests,
+            requests: core::mem::take(&mut self.queued_requests),
             keys,
             names: recipients.iter().filter_map(|(node, _)| Some((*node, name(node)?))).collect(),
             awaited_responses: recipients.len() * bodies.len(),
             holds_lock: ungranted.is_some(),
             doubts,
         };
-        let Some(cluster) = self.cluster.as_mut().filter(|_| push.awaited_responses > 0) else {
-            return self.finish_push(push);
-        };
-        self.pushes.last_id += 1;
-        let id = self.pushes.last_id;
-        let now = self.clock.now();
+        if push.awaited_responses == 0 {
+            return self.finish(push);
+        }
+        self.last_id += 1;
         for (node, addr) in recipients {
             for body in &bodies {
-                let purpose = Purpose::PushRecords(id, node, body.clone());
-                cluster.start_peer_request(now, purpose, addr, now + PUSH_TIMEOUT);
+                let purpose = Purpose::PushRecords(self.last_id, node, body.clone());
+                self.actions.push_back(Action::Send(purpose, addr));
             }
         }
-        self.actions.append(&mut cluster.actions);
-        self.pushes.in_flight.insert(id, push);
-    }
-
-    /// Encodes the current versions of the records that other nodes may receive.
-    fn encode_pushes(&self, keys: &BTreeSet<RecordKey>) -> Vec<Bytes> {
-        let mut pushes: Vec<Push> = Vec::new();
-        let mut cost = 0;
-        let shared = keys.iter().filter(|(kind, _)| self.records.is_replicated(*kind));
-        for record in shared.filter_map(|(kind, key)| self.records.record(*kind, key)) {
-            cost += record.cost();
-            if let Some(push) = pushes.last_mut().filter(|_| cost <= PUSH_COST_MAX) {
-                push.0.push(record.clone());
-            } else {
-                cost = record.cost();
-                pushes.push(Push(vec![record.clone()]));
-            }
-        }
-        pushes.iter().map(Push::encode).collect()
-    }
-
-    /// Returns the nodes that are expected to acknowledge a push.
-    fn push_recipients(&self) -> Vec<(InstanceId, SocketAddr)> {
-        let Some(cluster) = &self.cluster else { return Vec::new() };
-        let members = cluster.gossip.members().filter(|member| {
-            cluster.is_responsive(member.boot)
-                && crate::node::model::version::version(member).is_none_or(|it| it >= PUSHES_SINCE)
-        });
-        members.map(|member| (member.boot, member.addr)).collect()
+        self.in_flight.insert(self.last_id, push);
     }
 
     /// Handles the end of a request of the push `id`.
-    pub(super) fn on_push_response(&mut self, id: u64, node: InstanceId, body: Option<Bytes>) {
-        let Some(mut push) = self.pushes.in_flight.remove(&id) else {
+    pub(super) fn on_response(&mut self, id: u64, node: InstanceId, body: Option<Bytes>) {
+        let Some(mut push) = self.in_flight.remove(&id) else {
             return debug_assert!(false, "push {id} is not in flight");
         };
         let name = push.names.get(&node).cloned();
         match body.and_then(|body| Push::decode(&body).ok()) {
             Some(response) => {
-                let is_pushed = |it: &Record| push.keys.contains(&(it.kind, Arc::clone(&it.key)));
+                let is_pushed =
+                    |record: &Record| push.keys.contains(&(record.kind, Arc::clone(&record.key)));
                 if response.0.iter().any(is_pushed) {
                     push.doubts.conflicting.extend(name);
                 }
-                self.send_to_records(Input::Pushed(response));
+                self.actions.push_back(Action::Merge(response));
             }
             None => push.doubts.unanswered.extend(name),
         }
         push.awaited_responses -= 1;
         if push.awaited_responses == 0 {
-            self.finish_push(push);
+            self.finish(push);
         } else {
-            self.pushes.in_flight.insert(id, push);
+            self.in_flight.insert(id, push);
         }
     }
 
-    fn finish_push(&mut self, push: OpenPush) {
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    fn finish(&mut self, push: OpenPush) {
         if push.holds_lock {
-            self.write_lock.release();
+            self.actions.push_back(Action::ReleaseLock);
         }
-        self.confirmations.on_pushed(&push.requests, &Arc::new(push.doubts));
+        self.actions.push_back(Action::Finished(push.requests, Arc::new(push.doubts)));
     }
+}
 
-    /// Merges the records that another node has pushed. The response waits until all workers
-    /// enforce the records, and have opened their ports.
-    pub(super) fn receive_push(&mut self, (worker, to): (WorkerId, ConnId), body: &[u8]) {
-        let Ok(push) = Push::decode(body) else {
-            return self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes: Bytes::new() });
-        };
-        if push.0.is_empty() {
-            let bytes = push.encode();
-            return self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
+impl Doubts {
+    /// Returns the warning for a change that some known node may lack.
+    pub(super) fn warning(&self, caller: &Caller) -> Option<String> {
+        if self.roster.is_complete() && self.unanswered.is_empty() && self.conflicting.is_empty() {
+            return None;
         }
-        let objects: Vec<Record> =
-            push.0.iter().filter(|record| record.kind.is_managed_object()).cloned().collect();
-        self.send_to_records(Input::Pushed(push));
-        self.pump_management();
-        self.publish_revocations();
-        let mut conflicts = Vec::new();
-        for pushed in &objects {
-            let own = self.records.record(pushed.kind, &pushed.key);
-            if own.is_none_or(|own| own.value != pushed.value) && conflicts.len() < CONFLICTS_MAX {
-                // A record that does not fit is returned unchanged, which also denies the receipt.
-                conflicts.push(own.unwrap_or(pushed).clone());
-            }
-        }
-        let has_ports = objects.iter().any(|record| record.kind == Kind::PORT);
-        self.defer_receipt((worker, to), conflicts, has_ports);
+        let unanswered = self.unanswered.iter().map(|node| format!("{node} did not answer"));
+        let conflicting =
+            self.conflicting.iter().map(|node| format!("{node} has a concurrent change"));
+        let findings = unanswered.chain(conflicting).collect();
+        let details = describe_missing(&self.roster.missing, findings, caller);
+        Some(format!(
+            "some nodes were unreachable{details}, and apply this change once they reconnect; if \
+             they have changed the same object, the merge can lose a part of either change"
+        ))
     }
+}
+
+/// Encodes the current versions of the records that other nodes may receive.
+fn encode_pushes(keys: &BTreeSet<RecordKey>, records: &records::Machine) -> Vec<Bytes> {
+    let mut pushes: Vec<Push> = Vec::new();
+    let mut cost = 0;
+    let shared = keys.iter().filter(|(kind, _)| records.is_replicated(*kind));
+    for record in shared.filter_map(|(kind, key)| records.record(*kind, key)) {
+        cost += record.cost();
+        if let Some(push) = pushes.last_mut().filter(|_| cost <= PUSH_COST_MAX) {
+            push.0.push(record.clone());
+        } else {
+            cost = record.cost();
+            pushes.push(Push(vec![record.clone()]));
+        }
+    }
+    pushes.iter().map(Push::encode).collect()
 }
 
 /// How long a response waits for another node to enforce the change.
 pub(super) const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum total cost of the records in one request. It exceeds the cost of any record.
 const PUSH_COST_MAX: usize = 512 << 10;
-/// The maximum number of differing records in a response. The sender pulls the others.
-const CONFLICTS_MAX: usize = 16;
 /// The first version that accepts pushes.
 pub(super) const PUSHES_SINCE: [u32; 3] = [0, 1, 3];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::id::{QueryId, WorkerId};
+    use crate::cluster::records::NEVER_EXPIRES;
+    use crate::node::control_plane::test_kit::{address, empty_records};
+    use crate::routing::{Peer, PeerHealth};
+
+    /// Pushes one record to the node `b`, and returns the warning that its response causes.
+    fn warning(respond: impl FnOnce(Record) -> Option<Push>) -> Option<String> {
+        let mut records = empty_records();
+        records.put(Kind::REVOCATION, b"key", &[], NEVER_EXPIRES).unwrap();
+        let record = records.record(Kind::REVOCATION, b"key").unwrap().clone();
+        let node = InstanceId(2);
+        let peer = Peer { id: "b".into(), addr: address(2), standing: PeerHealth::Alive };
+        let audience = Audience {
+            peers: &[(node, peer)].into(),
+            roster: Roster::default(),
+            recipients: vec![(node, address(2))],
+        };
+        let mut pushes = Pushes::default();
+        pushes.enqueue((WorkerId(0), QueryId(1)), vec![record.clone()]);
+        pushes.start(&records, audience, Some(&BTreeSet::new()));
+        let Some(Action::Send(Purpose::PushRecords(id, ..), _)) = pushes.poll() else {
+            panic!("expected a push")
+        };
+        assert!(pushes.poll().is_none(), "the lock must be held until the response");
+        pushes.on_response(id, node, respond(record).as_ref().map(Push::encode));
+        let actions: Vec<_> = core::iter::from_fn(|| pushes.poll()).collect();
+        let [.., Action::ReleaseLock, Action::Finished(_, doubts)] = &actions[..] else {
+            panic!("the push has not ended: {actions:?}")
+        };
+        doubts.warning(&Caller::Anonymous)
+    }
+
+    #[test]
+    fn acknowledged_push_causes_no_warning() {
+        assert_eq!(warning(|_| Some(Push::default())), None);
+    }
+
+    #[test]
+    fn failed_push_or_another_version_of_the_record_causes_a_warning() {
+        assert!(warning(|_| None).is_some());
+        assert!(warning(|record| Some(Push(vec![record]))).is_some());
+    }
+}

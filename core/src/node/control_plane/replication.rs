@@ -1,65 +1,53 @@
-//! Connects the node's records to the cluster, to storage, and to the features that use them.
+//! Connects the records to the cluster, to storage and to the features that use them, and publishes
+//! the resulting state.
+//!
+//! Every write to the records must be followed by [`ControlPlane::pump_records`].
 
-use super::{ControlPlane, revocations};
-use crate::basics::id::{ConnId, WorkerId};
+use super::{ControlPlane, departures, history, revocations};
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
-use crate::cluster::history;
-use crate::cluster::records::{Action, Input, Kind, Push, Request, WriteLockRequest};
-use crate::interface::host;
+use crate::basics::time::Instant;
+use crate::cluster::history::Input as HistoryInput;
+use crate::cluster::management::usage;
+use crate::cluster::records::{Action, Input, Kind, Record};
+use crate::node::api::management::{self, Management};
 use crate::node::message::{DriverRequest, ToWorker};
-use crate::node::model::directory_entry::DirectoryEntry;
+use crate::node::model::directory_entry::{BootstrapStage, DirectoryEntry};
+use crate::node::model::snapshot::Snapshot;
 
 impl ControlPlane {
-    /// Passes another node's request to the part that its first byte selects.
-    pub(super) fn on_sync_request(&mut self, worker: WorkerId, to: ConnId, body: Bytes) {
-        let now = self.clock.now();
-        let bytes = if Request::matches(&body) {
-            self.records.respond(&body)
-        } else if Push::matches(&body) {
-            return self.receive_push((worker, to), &body);
-        } else if let Ok(request) = WriteLockRequest::decode(&body)
-            && self.records.shares_secrets()
+    /// Ticks the features that write records, and then the records.
+    pub(super) fn tick_replicated_state(&mut self, now: Instant) {
+        while let Some(request) =
+            self.management.as_mut().and_then(|management| management.take_deferred(now))
         {
-            return self.write_lock.on_request(now, (worker, to), request);
-        } else {
-            let Some(cluster) = &mut self.cluster else { return };
-            return cluster.handle_sync_request(now, (worker, to), body);
-        };
-        self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
+            self.handle_admin_request(request);
+        }
+        self.start_domain_lookups();
+        self.recorder.tick(now);
+        self.pump_history();
+        let registry = &self.snapshot.registry;
+        self.usage.write_due(&mut self.io, &mut self.records, registry, &self.membership);
+        if self.credential_last_use.start_survey(now, self.config.workers) {
+            self.io.broadcast(&ToWorker::SurveyCredentials);
+        }
+        let nodes = (self.config.instance_id, self.membership.peers());
+        self.credential_last_use.write_due_batch(now, nodes, registry, &mut self.records);
+        self.records.tick(now);
+        self.pump_records();
     }
 
     pub(super) fn send_to_records(&mut self, input: Input) {
-        self.records.handle(self.clock.now(), input);
+        self.records.handle(self.io.now(), input);
         self.pump_records();
     }
 
     /// Performs the actions of the records state machine.
     pub(super) fn pump_records(&mut self) {
+        let now = self.io.now();
         while let Some(action) = self.records.poll() {
             match action {
-                Action::Changed(record) if record.kind == Kind::REVOCATION => {
-                    let is_joining = self.lifecycle.is_joining();
-                    let input = revocations::Input::Record { record, is_joining };
-                    self.revocations.handle(input, &mut self.records);
-                    self.pump_revocations();
-                }
-                Action::Changed(record) if record.kind == Kind::ACME => {
-                    self.report_acme_record(&record.key);
-                }
-                Action::Changed(record) if record.kind.is_managed_object() => {
-                    self.management.iter_mut().for_each(|it| it.on_record(&record, &self.records));
-                    self.erase_deleted_tenant_usage(&record);
-                    if self.port_failure_record() == Some(&record) {
-                        self.write_port_failures();
-                    }
-                }
-                Action::Changed(record) if record.kind == Kind::USAGE => {
-                    self.erase_deleted_tenant_usage(&record);
-                }
-                Action::Changed(record) if record.kind == Kind::DEPARTURE => {
-                    self.refute_departure(&record);
-                }
+                Action::Changed(record) => self.on_record_changed(record),
                 Action::Advertise { old, new } => {
                     if let Some(old) = old {
                         self.advertise(DirectoryEntry::Records(old, false));
@@ -67,29 +55,21 @@ impl ControlPlane {
                     self.advertise(DirectoryEntry::Records(new, true));
                 }
                 Action::Pull(request) => {
-                    let now = self.clock.now();
-                    if !self
-                        .cluster
-                        .as_mut()
-                        .is_some_and(|cluster| cluster.pull_records(now, request))
-                    {
+                    if !self.membership.pull_records(now, request) {
                         self.records.handle(now, Input::Pulled(request.to, None));
                     }
                 }
-                Action::Store(batch) => self.actions.push_back(DriverRequest::Store(batch).send()),
-                Action::Changed(record) if record.kind.is_history() => {
-                    if let Some(history) = &mut self.history {
-                        history.handle(self.clock.now(), history::Input::Record(record));
-                    }
-                }
-                // Records of unknown kinds are only relayed.
-                Action::Changed(_) | Action::Stored { .. } => {}
+                Action::Store(batch) => self.io.push(DriverRequest::Store(batch).send()),
+                Action::Stored { .. } => {}
             }
         }
-        self.acme.confirm_flush(&self.records, &mut self.actions);
-        if let Some(cluster) = &mut self.cluster {
-            self.actions.append(&mut cluster.actions);
-        }
+        self.acme.confirm_flush(&mut self.io, &self.records);
+        self.membership.flush(&mut self.io);
+    }
+
+    pub(super) fn send_to_history(&mut self, input: HistoryInput) {
+        self.recorder.handle(self.io.now(), input);
+        self.pump_history();
     }
 
     pub(super) fn send_to_revocations(&mut self, input: revocations::Input) {
@@ -99,14 +79,163 @@ impl ControlPlane {
     }
 
     pub(super) fn pump_revocations(&mut self) {
-        use revocations::Action;
         while let Some(action) = self.revocations.poll() {
             match action {
-                Action::Advertise(entry) => self.advertise(entry),
-                Action::Disconnect(endpoint) => self.broadcast(&ToWorker::Disconnect(endpoint)),
-                Action::Log(log_event) => self.actions.push_back(host::Action::Note(log_event)),
-                Action::Event(event) => self.events.push(event),
+                revocations::Action::Advertise(entry) => self.advertise(entry),
+                revocations::Action::Disconnect(endpoint) => {
+                    self.io.broadcast(&ToWorker::Disconnect(endpoint));
+                }
+                revocations::Action::Log(event) => self.io.log(event),
+                revocations::Action::Event(event) => self.io.emit(event),
             }
         }
+    }
+
+    /// Publishes the changed objects, and performs the actions of [`Management`].
+    pub(super) fn pump_management(&mut self) {
+        self.start_domain_lookups();
+        self.pump_plain_names();
+        self.advance_bootstrap();
+        let Some(management) = &mut self.management else { return };
+        let awaits_rules = self.bootstrap.awaits_rules();
+        management.update_readiness(self.lifecycle.is_joining(), awaits_rules, &self.records);
+        self.publish_registry();
+        while let Some(action) = self.management.as_mut().and_then(Management::poll) {
+            match action {
+                management::Action::Respond(id, response) => self.io.respond(id, response),
+                management::Action::Advertise(support) => {
+                    self.advertise(DirectoryEntry::ObjectSupport(Some(support)));
+                    self.pump_gossip();
+                }
+                management::Action::Event(event) => self.io.emit(event),
+            }
+        }
+    }
+
+    /// Changes the configuration, and sends the new snapshot to all parts of the node.
+    pub(super) fn publish_snapshot(&mut self, change: impl FnOnce(&mut Snapshot)) {
+        let before = Arc::clone(&self.snapshot);
+        change(Arc::make_mut(&mut self.snapshot));
+        let snapshot = &self.snapshot;
+        self.io.broadcast(&ToWorker::Snapshot(Arc::clone(snapshot)));
+        self.io.push(DriverRequest::PassthroughRules(Arc::clone(snapshot)).send());
+        self.acme.report_snapshot(&mut self.io, snapshot, &before);
+    }
+
+    /// Sends the registry to all parts of the node, if it has changed.
+    pub(super) fn publish_registry(&mut self) {
+        let Some(management) = &self.management else { return };
+        if management.registry().serial == self.snapshot.registry.serial {
+            return;
+        }
+        let now = self.io.now();
+        let before = Arc::clone(&self.snapshot.registry);
+        let registry = Arc::new(management.registry().clone());
+        for (name, deletion) in history::tenant_deletions(&registry, &before) {
+            self.traffic.erase_tenant(now, &name, deletion.is_name_reused);
+            self.recorder.handle(now, HistoryInput::TenantDeleted(name, deletion));
+        }
+        self.publish_snapshot(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
+        if self.lifecycle.is_serving() && before.is_pending != registry.is_pending {
+            self.io.broadcast(&ToWorker::Ready(!registry.is_pending));
+        }
+        self.update_routing(|routing, cx| routing.on_registry_changed(cx, &before));
+    }
+
+    /// Sends the changes of the revocations to the verifier, if there are any.
+    pub(super) fn publish_revocations(&mut self) {
+        if let Some(update) = self.take_revocation_update() {
+            self.io.push(update.send());
+        }
+    }
+
+    /// Explains why the node may lack the cluster's rules although its join is over.
+    pub(super) fn missing_rules_warning(&self) -> Option<String> {
+        if !self.lifecycle.is_serving() {
+            return None;
+        }
+        self.bootstrap.missing_rules_warning(&self.membership)
+    }
+
+    /// Passes a record to the feature that uses it. Records of unknown kinds are only relayed.
+    fn on_record_changed(&mut self, record: Record) {
+        match record.kind {
+            Kind::REVOCATION => {
+                let input =
+                    revocations::Input::Record { record, is_joining: self.lifecycle.is_joining() };
+                self.revocations.handle(input, &mut self.records);
+                self.pump_revocations();
+            }
+            Kind::ACME => self.acme.report_record(&mut self.io, &self.records, &record.key),
+            kind if kind.is_managed_object() => {
+                if let Some(management) = &mut self.management {
+                    management.on_record(&record, &self.records);
+                    usage::erase_deleted_tenant(&record, management.registry(), &mut self.records);
+                }
+                self.port_failures.on_record(&mut self.records, &record);
+            }
+            Kind::USAGE => {
+                if let Some(management) = &self.management {
+                    usage::erase_deleted_tenant(&record, management.registry(), &mut self.records);
+                }
+            }
+            Kind::DEPARTURE => {
+                if let Some(gossip) = self.membership.gossip() {
+                    departures::refute_own(&mut self.records, gossip.me(), &record);
+                }
+            }
+            kind if kind.is_history() => {
+                self.recorder.handle(self.io.now(), HistoryInput::Record(record));
+            }
+            _ => {}
+        }
+    }
+
+    fn pump_history(&mut self) {
+        if self.recorder.flush(&mut self.io, &mut self.records, &self.membership) {
+            self.pump_records();
+        }
+    }
+
+    /// Sends the DNS lookups of custom domains that are due to the driver.
+    fn start_domain_lookups(&mut self) {
+        let Some(management) = &mut self.management else { return };
+        let peers = self.membership.peers().len();
+        while let Some(lookup) = management.poll_lookup(self.io.now(), peers, &self.records) {
+            self.io.push(DriverRequest::LookUpDomain(lookup.into()).send());
+        }
+    }
+
+    /// Passes the changes of plain names to the registry and to the other nodes.
+    fn pump_plain_names(&mut self) {
+        while let Some((name, tenant)) = self.limiter.poll_plain_name_charge(self.io.now()) {
+            if let Some(management) = &mut self.management {
+                management.set_plain_name_user(&name, tenant);
+            }
+        }
+        while let Some(entry) = self.limiter.poll_advertisement() {
+            self.advertise(entry);
+            self.pump_gossip();
+        }
+    }
+
+    /// Updates this node's bootstrap stage, and advertises it.
+    fn advance_bootstrap(&mut self) {
+        if !self.bootstrap.is_established() {
+            self.bootstrap.update_stage(
+                &self.membership,
+                &self.records,
+                self.lifecycle.is_serving(),
+            );
+            // The verifier must have the copied revocations before workers admit anybody.
+            self.publish_revocations();
+        }
+        let Some(stage) = self.bootstrap.take_new_stage(&mut self.records) else { return };
+        if stage == BootstrapStage::Established {
+            self.membership.on_established();
+            self.pump_records();
+        }
+        self.advertise(DirectoryEntry::Bootstrap(Some(stage)));
+        self.pump_gossip();
     }
 }

@@ -1,13 +1,33 @@
 //! What a single server, or a cluster after an outage, knows from its previous run
 //! (`spec/restart.md#startup`).
 
-use super::ControlPlane;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::cluster::records::{Kind, NEVER_EXPIRES};
+use crate::cluster::history::History;
+use crate::cluster::records::{self, Kind, NEVER_EXPIRES};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::stored_state::SINGLE_KEY;
 use crate::routing::EndpointId;
+
+/// How the node has started, which determines the agents that it expects.
+#[derive(Debug)]
+pub(super) struct Restart(Role);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Role {
+    /// A single server with storage. It has seeds if it is about to join a cluster.
+    SingleWithStorage {
+        has_seeds: bool,
+        startup_hold: Duration,
+    },
+    SingleWithoutStorage {
+        startup_hold: Duration,
+    },
+    /// A member of a cluster, all of whose nodes may have stopped.
+    Member,
+    /// A node without gossip that must not behave as a single server.
+    Standalone,
+}
 
 /// The endpoints whose agents are expected to reconnect after a restart.
 #[derive(Default, Debug)]
@@ -16,6 +36,68 @@ pub(super) struct ExpectedEndpoints {
     deadlines: BTreeMap<EndpointId, Instant>,
     /// Until when all calls wait, on a server that cannot know which endpoints were online.
     all_until: Option<Instant>,
+}
+
+impl Restart {
+    pub(super) fn new(config: &NodeConfig) -> Self {
+        let startup_hold = config.startup_hold;
+        Self(if config.starts_single() && config.storage.is_some() {
+            Role::SingleWithStorage { has_seeds: !config.seeds.is_empty(), startup_hold }
+        } else if config.starts_single() {
+            Role::SingleWithoutStorage { startup_hold }
+        } else if config.gossip.is_some() {
+            Role::Member
+        } else {
+            Role::Standalone
+        })
+    }
+
+    /// Returns the agents of a single server's previous run, once it has restored its records.
+    pub(super) fn expected_at_start(
+        &self,
+        now: Instant,
+        history: Option<&History>,
+    ) -> Option<ExpectedEndpoints> {
+        let mut expected = ExpectedEndpoints::default();
+        match (self.0, history) {
+            (Role::SingleWithStorage { .. }, Some(history)) => {
+                let online = history.online_at_last_stop();
+                expected.deadlines = online.map(|id| (id.clone(), now + RETURN_WINDOW)).collect();
+            }
+            (
+                Role::SingleWithStorage { startup_hold, .. }
+                | Role::SingleWithoutStorage { startup_hold },
+                _,
+            ) => {
+                expected.all_until = Some(now + startup_hold);
+            }
+            (Role::Member | Role::Standalone, _) => return None,
+        }
+        Some(expected)
+    }
+
+    /// Returns the agents that an outage of the whole cluster has disconnected. Only a node that
+    /// becomes ready knows its peers and their history.
+    pub(super) fn expected_after_join(
+        &self,
+        now: Instant,
+        history: Option<&History>,
+    ) -> Option<ExpectedEndpoints> {
+        let offline = history.filter(|_| self.0 == Role::Member)?.offline_since_outage();
+        let deadlines = offline.into_iter().map(|id| (id, now + RETURN_WINDOW)).collect();
+        Some(ExpectedEndpoints { deadlines, all_until: None })
+    }
+
+    /// Marks the storage of a single server. Returns whether the records may have changed.
+    pub(super) fn mark_single(&self, records: &mut records::Machine) -> bool {
+        let needs_mark = matches!(self.0, Role::SingleWithStorage { has_seeds: false, .. })
+            && !is_marked_single(records);
+        if needs_mark {
+            // Without the mark, the next start with seeds merely waits for them.
+            _ = records.put(Kind::LOCAL, SINGLE_KEY, &[], NEVER_EXPIRES);
+        }
+        needs_mark
+    }
 }
 
 impl ExpectedEndpoints {
@@ -41,57 +123,52 @@ impl ExpectedEndpoints {
     }
 }
 
-impl ControlPlane {
-    /// Prepares a single server for the agents of its previous run, once it has restored its
-    /// records.
-    pub(super) fn resume_single_server(&mut self, now: Instant, config: &NodeConfig) {
-        if !config.starts_single() {
-            return;
-        }
-        let mut expected = ExpectedEndpoints::default();
-        if let Some(history) = self.history().filter(|_| config.storage.is_some()) {
-            let online = history.online_at_last_stop();
-            expected.deadlines = online.map(|id| (id.clone(), now + RETURN_WINDOW)).collect();
-        } else {
-            expected.all_until = Some(now + config.startup_hold);
-        }
-        self.routing.expect(expected);
-        if config.storage.is_some() && config.seeds.is_empty() && !self.is_marked_single() {
-            // Without the mark, the next start with seeds merely waits for them.
-            _ = self.records.put(Kind::LOCAL, SINGLE_KEY, &[], NEVER_EXPIRES);
-            self.pump_records();
-        }
+/// Records that the node has met another node, which may later have newer records. Returns whether
+/// the records have changed.
+pub(super) fn unmark_single(records: &mut records::Machine) -> bool {
+    let is_marked = is_marked_single(records);
+    if is_marked {
+        let deleted = records.delete(Kind::LOCAL, SINGLE_KEY);
+        debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
     }
+    is_marked
+}
 
-    /// Prepares a node that becomes ready for the agents that an outage of its whole cluster has
-    /// disconnected. Only now does the node know its peers and their history.
-    pub(super) fn resume_after_outage(&mut self) {
-        let Some(history) = self.history() else { return };
-        let until = self.clock.now() + RETURN_WINDOW;
-        let deadlines = history.offline_since_outage().into_iter().map(|id| (id, until)).collect();
-        self.routing.expect(ExpectedEndpoints { deadlines, all_until: None });
-    }
-
-    /// Records that the node has met another node, which may later have newer records.
-    pub(super) fn unmark_single_server(&mut self) {
-        if self.is_marked_single() {
-            let deleted = self.records.delete(Kind::LOCAL, SINGLE_KEY);
-            debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
-            self.pump_records();
-        }
-    }
-
-    /// Returns whether the node has no peers, and no seeds through which it could find any.
-    pub(in crate::node) fn is_single_server(&self) -> bool {
-        self.config.may_be_single
-            && self.config.seeds.is_empty()
-            && self.cluster.as_ref().is_none_or(|cluster| cluster.peers.is_empty())
-    }
-
-    fn is_marked_single(&self) -> bool {
-        self.records.get(Kind::LOCAL, SINGLE_KEY).is_some()
-    }
+fn is_marked_single(records: &records::Machine) -> bool {
+    records.get(Kind::LOCAL, SINGLE_KEY).is_some()
 }
 
 /// How long after a restart calls wait for an agent. This is the agents' longest backoff.
 const RETURN_WINDOW: Duration = Duration::from_secs(15);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::unix_time::UnixTime;
+    use crate::node::control_plane::test_kit::{empty_records, member_config};
+    use crate::node::model::stored_state::StoredState;
+
+    #[test]
+    fn single_server_without_storage_expects_every_endpoint_for_a_while() {
+        let startup_hold = Duration::from_secs(3);
+        let member = NodeConfig { startup_hold, ..member_config() };
+        assert!(Restart::new(&member).expected_at_start(Instant::ZERO, None).is_none());
+        let single = NodeConfig { seeds: Vec::new(), ..member };
+        let expected = Restart::new(&single).expected_at_start(Instant::ZERO, None).unwrap();
+        let endpoint = "shop".parse().unwrap();
+        let end = Instant::ZERO + startup_hold;
+        assert_eq!(expected.deadline(Instant::ZERO, &endpoint), Some(end));
+        assert_eq!(expected.deadline(end, &endpoint), None);
+    }
+
+    #[test]
+    fn storage_is_marked_until_a_single_server_meets_another_node() {
+        let storage = Some(StoredState::new(UnixTime::from_unix(1), Vec::new(), Vec::new()));
+        let restart = Restart::new(&NodeConfig { seeds: Vec::new(), storage, ..member_config() });
+        let mut records = empty_records();
+        assert!(restart.mark_single(&mut records));
+        assert!(!restart.mark_single(&mut records));
+        assert!(unmark_single(&mut records));
+        assert!(!is_marked_single(&records));
+    }
+}

@@ -3,6 +3,7 @@
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::{NodeId, Settings};
+use crate::cluster::records;
 use crate::node::model::config::NodeConfig;
 
 /// Returns the default configuration of a node that has one seed.
@@ -15,4 +16,9 @@ pub(super) fn member_config() -> NodeConfig {
 /// Returns the gossip address of a node.
 pub(super) fn address(node: u8) -> SocketAddr {
     ([10, 0, 0, node], 7000).into()
+}
+
+/// Returns the records of a node that has just started without storage.
+pub(super) fn empty_records() -> records::Machine {
+    records::Machine::new(records::Options::new(InstanceId(1)))
 }

@@ -1,24 +1,168 @@
 //! Stores the usage of tenants, and hands it over to other nodes at shutdown (`spec/usage.md`).
 
-use super::ControlPlane;
-use super::peer_request::Purpose;
+use super::io::Io;
+use super::membership::{Membership, Purpose};
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::gossip::{self, State};
-use crate::cluster::management::usage::{self, Watermark};
-use crate::cluster::records::{Kind, Push, Record};
+use crate::cluster::management::Registry;
+use crate::cluster::management::usage::{Ledger, Watermark};
+use crate::cluster::records::{self, Kind, Push, Record};
 use crate::interface::event::Event;
-use crate::proxy::traffic::{Batch, Totals};
+use crate::node::api::management::Management;
+use crate::proxy::traffic::Batch;
+
+/// The usage that this node has counted.
+#[derive(Debug)]
+pub(super) struct Usage {
+    ledger: Ledger,
+    /// Present once the node has written its last usage.
+    handover: Option<Handover>,
+    actions: VecDeque<Action>,
+}
+
+/// An output of [`Usage`].
+#[derive(Debug)]
+pub(super) enum Action {
+    /// Send a request, and report its result with [`Usage::on_pushed`] by the given time.
+    Send(Purpose, SocketAddr, Instant),
+    /// The handover has ended, so the node can leave its cluster.
+    HandedOver,
+}
 
 /// The transfer of the latest usage records from a node that is about to leave.
 #[derive(Default, Debug)]
-pub(super) struct Handover {
+struct Handover {
     /// The records, newest first.
     records: Vec<Record>,
     /// The number of records sent to each node that has a push in flight.
     sent_counts: BTreeMap<SocketAddr, usize>,
     deadline: Instant,
-    has_started: bool,
+}
+
+impl Usage {
+    pub(super) fn new(instance: InstanceId, seed: &Seed) -> Self {
+        let writer = seed.fork_at("usage", instance.0).into_rng().next_u32();
+        Self { ledger: Ledger::new(writer), handover: None, actions: VecDeque::new() }
+    }
+
+    /// Adds a worker's report.
+    pub(super) fn add(
+        &mut self,
+        now: Instant,
+        unix_time: UnixTime,
+        batch: &Batch,
+        registry: &Registry,
+    ) {
+        self.ledger.add(now, unix_time, batch, registry);
+    }
+
+    /// Writes the usage that is due, and this node's watermark.
+    pub(super) fn write_due(
+        &mut self,
+        io: &mut Io,
+        records: &mut records::Machine,
+        registry: &Registry,
+        membership: &Membership,
+    ) {
+        let was_full = self.ledger.is_full();
+        self.ledger.tick(io.now(), membership.peers().len(), registry, records);
+        if self.ledger.is_full() && !was_full {
+            io.emit(Event::UsageFull);
+        }
+        if self.handover.is_none()
+            && let Some(watermark) = self.watermark(records, membership)
+        {
+            watermark.write(records);
+        }
+    }
+
+    /// Writes all usage, whether or not it is due.
+    pub(super) fn flush(&mut self, records: &mut records::Machine, registry: &Registry) {
+        self.ledger.flush(registry, records);
+    }
+
+    /// Writes the last usage of a node that leaves its cluster, and deletes its watermark. Returns
+    /// the number of records to hand over.
+    pub(super) fn close(
+        &mut self,
+        records: &mut records::Machine,
+        registry: &Registry,
+        membership: &Membership,
+    ) -> usize {
+        let count = self.ledger.flush(registry, records) + RECENT_RECORDS;
+        self.handover = Some(Handover::default());
+        if let Some(watermark) = self.watermark(records, membership) {
+            watermark.delete(records);
+        }
+        count
+    }
+
+    /// Pushes the latest `count` usage records to other nodes, which might not pull them in time.
+    /// That includes other nodes' usage, which they may just have handed over.
+    pub(super) fn start_handover(
+        &mut self,
+        now: Instant,
+        records: &records::Machine,
+        count: usize,
+        recipients: Vec<SocketAddr>,
+    ) {
+        if recipients.is_empty() || !records.shares_secrets() {
+            return self.actions.push_back(Action::HandedOver);
+        }
+        let latest = records.newest_first(Kind::USAGE).take(count).cloned();
+        // A watermark must not arrive before the usage that it covers.
+        let (watermarks, pages): (Vec<_>, Vec<_>) =
+            latest.partition(Watermark::is_watermark_record);
+        self.handover = Some(Handover {
+            records: [pages, watermarks].concat(),
+            sent_counts: recipients.iter().map(|to| (*to, 0)).collect(),
+            deadline: now + HANDOVER_TIMEOUT,
+        });
+        for to in recipients {
+            self.on_pushed(now, to, true);
+        }
+    }
+
+    /// Handles the end of a push to the node at `to`.
+    pub(super) fn on_pushed(&mut self, now: Instant, to: SocketAddr, success: bool) {
+        let Some(handover) = &mut self.handover else {
+            return debug_assert!(false, "only a handover pushes usage");
+        };
+        if let Some(body) = handover.next_push(now, to, success) {
+            let due = handover.deadline.min(now + PUSH_TIMEOUT);
+            self.actions.push_back(Action::Send(Purpose::UsageHandover(to, body), to, due));
+        } else if handover.sent_counts.is_empty() {
+            self.actions.push_back(Action::HandedOver);
+        }
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Returns when the next write is due, if any usage has not been written.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.ledger.deadline()
+    }
+
+    /// Returns whether this node has usage that does not fit into the records.
+    pub(super) const fn is_storage_full(&self) -> bool {
+        self.ledger.is_full()
+    }
+
+    /// Returns this node's watermark, if it shares managed objects or revocations with other nodes.
+    fn watermark(&self, records: &records::Machine, membership: &Membership) -> Option<Watermark> {
+        let kinds = [Kind::TENANT, Kind::RULE, Kind::DOMAIN, Kind::PORT, Kind::REVOCATION];
+        let is_needed = records.shares_secrets()
+            && kinds.iter().any(|kind| records.iter(*kind).next().is_some());
+        let me = membership.gossip().filter(|_| is_needed)?.me();
+        let day = self.ledger.first_open_day(records.unix_time());
+        Some(Watermark { node: me.id.as_str().into(), address: me.addr.to_string(), day })
+    }
 }
 
 impl Handover {
@@ -37,109 +181,17 @@ impl Handover {
     }
 }
 
-impl ControlPlane {
-    /// Returns the sum of a tenant's usage in this node's records, whatever its dates.
-    #[doc(hidden)]
-    pub fn usage(&self, tenant: &str) -> Totals {
-        let days = usage::by_day(&self.records, &self.snapshot.registry, tenant, ("", "~"));
-        let mut sum = Totals::default();
-        for day in days.into_values() {
-            sum.add(day);
-        }
-        sum
-    }
-
-    pub(super) fn count_traffic(&mut self, now: Instant, batch: Batch) {
-        self.usage_ledger.add(now, self.records.unix_time(), &batch, &self.snapshot.registry);
-        let history = self.history.as_deref();
-        self.traffic.add(now, batch, self.routing.routes(), |key| {
-            history.is_some_and(|history| history.has_gone_offline(&key.id))
-        });
-        if self.usage_ledger.deadline().is_some() {
-            self.tick_usage(now);
-            self.pump_records();
-        }
-    }
-
-    /// Writes the usage that is due. The caller must then pump the records.
-    pub(super) fn tick_usage(&mut self, now: Instant) {
-        let peers = self.cluster.as_ref().map_or(0, |cluster| cluster.peers.len());
-        let was_full = self.usage_ledger.is_full();
-        self.usage_ledger.tick(now, peers, &self.snapshot.registry, &mut self.records);
-        if self.usage_ledger.is_full() && !was_full {
-            self.events.push(Event::UsageFull);
-        }
-        if let Some(watermark) = self.watermark().filter(|_| !self.usage_handover.has_started) {
-            watermark.write(&mut self.records);
-        }
-    }
-
-    /// Returns this node's watermark, if it shares managed objects or revocations with other nodes.
-    fn watermark(&self) -> Option<Watermark> {
-        let kinds = [Kind::TENANT, Kind::RULE, Kind::DOMAIN, Kind::PORT, Kind::REVOCATION];
-        let is_needed = self.records.shares_secrets()
-            && kinds.iter().any(|it| self.records.iter(*it).next().is_some());
-        let me = self.gossip().filter(|_| is_needed)?.me();
-        let day = self.usage_ledger.first_open_day(self.records.unix_time());
-        Some(Watermark { node: me.id.as_str().into(), address: me.addr.to_string(), day })
-    }
-
-    /// Erases the usage that is void after a change of this record.
-    pub(super) fn erase_deleted_tenant_usage(&mut self, changed: &Record) {
-        if let Some(management) = &self.management {
-            usage::erase_deleted_tenant(changed, management.registry(), &mut self.records);
-        }
-    }
-
-    /// Pushes the latest usage to other nodes, which might not pull it in time, and then leaves the
-    /// cluster. That includes other nodes' usage, which they may just have handed over.
-    pub(super) fn hand_over_and_leave(&mut self) {
-        let count =
-            self.usage_ledger.flush(&self.snapshot.registry, &mut self.records) + RECENT_RECORDS;
-        self.usage_handover.has_started = true;
-        if let Some(watermark) = self.watermark() {
-            watermark.delete(&mut self.records);
-        }
-        self.pump_records();
-        let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
-        let mut members: Vec<_> = views.map(|view| view.member).collect();
-        members.retain(|it| {
-            self.management.as_ref().is_some_and(|own| own.peers().supports_objects(it.boot))
-        });
-        members.sort_by_key(|member| member.state != State::Alive);
-        let recipients: Vec<_> =
-            members.iter().take(HANDOVER_RECIPIENTS).map(|it| it.addr).collect();
-        if recipients.is_empty() || !self.records.shares_secrets() {
-            return self.send_to_gossip(gossip::Input::Leave);
-        }
-        let latest = self.records.newest_first(Kind::USAGE).take(count).cloned();
-        // A watermark must not arrive before the usage that it covers.
-        let (watermarks, pages): (Vec<_>, Vec<_>) =
-            latest.partition(Watermark::is_watermark_record);
-        self.usage_handover = Handover {
-            records: [pages, watermarks].concat(),
-            sent_counts: recipients.iter().map(|to| (*to, 0)).collect(),
-            deadline: self.clock.now() + HANDOVER_TIMEOUT,
-            has_started: true,
-        };
-        for to in recipients {
-            self.continue_handover(to, true);
-        }
-    }
-
-    /// Handles the end of a push to the node at `to`.
-    pub(super) fn continue_handover(&mut self, to: SocketAddr, success: bool) {
-        let now = self.clock.now();
-        if let Some((body, cluster)) =
-            self.usage_handover.next_push(now, to, success).zip(self.cluster.as_mut())
-        {
-            let due = self.usage_handover.deadline.min(now + PUSH_TIMEOUT);
-            cluster.start_peer_request(now, Purpose::UsageHandover(to, body), to, due);
-            self.actions.append(&mut cluster.actions);
-        } else if self.usage_handover.sent_counts.is_empty() {
-            self.send_to_gossip(gossip::Input::Leave);
-        }
-    }
+/// Chooses the nodes that receive the handover, among those that enforce managed objects.
+pub(super) fn handover_recipients(
+    membership: &Membership,
+    management: Option<&Management>,
+) -> Vec<SocketAddr> {
+    let views = membership.gossip().into_iter().flat_map(gossip::Machine::views);
+    let mut members: Vec<_> = views.map(|view| view.member).collect();
+    members
+        .retain(|member| management.is_some_and(|own| own.peers().supports_objects(member.boot)));
+    members.sort_by_key(|member| member.state != State::Alive);
+    members.iter().take(HANDOVER_RECIPIENTS).map(|member| member.addr).collect()
 }
 
 /// The number of peers to which a stopping node sends its usage. One is not enough, because that
@@ -151,3 +203,40 @@ const RECENT_RECORDS: usize = 10_000;
 const PUSH_COST_MAX: usize = 256 << 10;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::records::{NEVER_EXPIRES, Options};
+    use crate::node::control_plane::test_kit::address;
+
+    /// Starts a handover of more usage than one push holds.
+    fn hand_over(recipients: Vec<SocketAddr>) -> Usage {
+        let mut records =
+            records::Machine::new(Options { share_secrets: true, ..Options::new(InstanceId(1)) });
+        for page in 0..300 {
+            let key = format!("acme/{page}");
+            records.put(Kind::USAGE, key.as_bytes(), &[0; 1_000], NEVER_EXPIRES).unwrap();
+        }
+        let mut usage = Usage::new(InstanceId(1), &Seed::from_u64(1));
+        usage.start_handover(Instant::ZERO, &records, usize::MAX, recipients);
+        usage
+    }
+
+    #[test]
+    fn node_without_recipients_leaves_at_once() {
+        assert!(matches!(hand_over(Vec::new()).poll(), Some(Action::HandedOver)));
+    }
+
+    #[test]
+    fn handover_ends_once_each_recipient_has_all_records_or_has_failed() {
+        let mut usage = hand_over(vec![address(2), address(3)]);
+        let mut pushes = Vec::new();
+        while let Action::Send(_, to, _) = usage.poll().unwrap() {
+            pushes.push(to);
+            usage.on_pushed(Instant::ZERO, to, to == address(2));
+        }
+        assert_eq!(pushes, [address(2), address(3), address(2)]);
+        assert!(usage.poll().is_none());
+    }
+}

@@ -81,8 +81,12 @@ impl WriteLock {
     pub(super) fn enqueue(&mut self, now: Instant, change: Arc<Request>) {
         let round = self.round.get_or_insert_with(|| {
             self.highest_ticket = (self.highest_ticket + 1).min(varint::VALUE_LIMIT - 1);
-            let (ticket, deadline) = (self.highest_ticket, now + TIMEOUT);
-            Round { ticket, deadline, changes: Vec::new(), responses: BTreeMap::new() }
+            Round {
+                ticket: self.highest_ticket,
+                deadline: now + TIMEOUT,
+                changes: Vec::new(),
+                responses: BTreeMap::new(),
+            }
         });
         round.changes.push(change);
     }
@@ -104,10 +108,10 @@ impl WriteLock {
         if let Some(page) = page {
             self.peer_cursors.insert(request.to, page.up_to_sequence);
         }
-        if let Some(round) = self.round.as_mut().filter(|it| it.ticket == request.ticket) {
+        if let Some(round) = self.round.as_mut().filter(|round| round.ticket == request.ticket) {
             // A node with further pages is asked again.
-            let answer = page.map_or(Some(ResponseState::Failed), |it| {
-                it.last.then_some(ResponseState::Granted)
+            let answer = page.map_or(Some(ResponseState::Failed), |page| {
+                page.last.then_some(ResponseState::Granted)
             });
             round.responses.insert_or_remove(request.to, answer);
         }
@@ -115,12 +119,10 @@ impl WriteLock {
 
     pub(super) fn poll(&mut self, now: Instant, members: &Members) -> Option<Action> {
         // If this process was suspended, the others have stopped waiting and may have made changes.
-        if let Some(round) = self.round.take_if(|it| now >= it.deadline + SUSPENSION_MIN) {
-            round
-                .changes
-                .into_iter()
-                .filter(|it| it.deadline > now)
-                .for_each(|it| self.enqueue(now, it));
+        if let Some(round) = self.round.take_if(|round| now >= round.deadline + SUSPENSION_MIN) {
+            for change in round.changes.into_iter().filter(|change| change.deadline > now) {
+                self.enqueue(now, change);
+            }
         }
         self.advance_round(now, members).or_else(|| self.grant(now, members))
     }
@@ -159,18 +161,18 @@ impl WriteLock {
             }
         }
         let mut changes = self.round.take_if(|_| is_over)?.changes;
-        changes.retain(|it| it.deadline > now);
+        changes.retain(|change| change.deadline > now);
         self.peer_cursors.retain(|node, _| members.contains_key(node));
         self.is_held = true;
         Some(Action::RunChanges { changes, ungranted })
     }
 
     fn grant(&mut self, now: Instant, members: &Members) -> Option<Action> {
-        self.deferred_requests.retain(|it| it.deadline > now);
+        self.deferred_requests.retain(|deferred| deferred.deadline > now);
         if self.is_held {
             return None;
         }
-        let own = self.round.as_ref().map(|it| (it.ticket, self.local_instance));
+        let own = self.round.as_ref().map(|round| (round.ticket, self.local_instance));
         // This node would not ask a node that it does not know yet, so both could have the write
         // lock.
         let is_due = |DeferredRequest { request, .. }: &DeferredRequest| {

@@ -7,6 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Warnings;
+use crate::cluster::management::Registry;
 use crate::node::api::cluster_query::Job;
 use crate::node::api::management::Command;
 use crate::node::model::status::report::StatusReport;
@@ -75,6 +76,12 @@ impl Caller {
     /// Returns the caller's name, if the caller is a tenant.
     pub fn tenant(&self) -> Option<&str> {
         self.principal()?.tenant()
+    }
+
+    /// Returns whether the caller is a tenant that was deleted or suspended while its request waited.
+    pub(in crate::node) fn has_lost_access(&self, registry: &Registry) -> bool {
+        self.tenant()
+            .is_some_and(|name| registry.tenant(name).is_none_or(|tenant| tenant.suspended))
     }
 
     pub(in crate::node) const fn principal(&self) -> Option<&Arc<Principal>> {

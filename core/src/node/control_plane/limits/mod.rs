@@ -351,7 +351,7 @@ mod tests {
                 weight: Some(1),
             });
             let second = node.run(Instant::ZERO, |limiter, cx| {
-                limiter.on_quota_request(cx, reserve(conns.issue()))
+                limiter.on_quota_request(cx, reserve(conns.issue()));
             });
             assert!(matches!(second, Some(Action::SuspectOtherTunnels(..))));
             node.suspected.insert(target_of(old));

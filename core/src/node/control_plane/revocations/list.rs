@@ -9,8 +9,8 @@ use crate::basics::prelude::*;
 /// Expired revocations are kept until their space is needed, so that they apply again once a wrong
 /// clock is corrected.
 #[derive(Debug, Default)]
-pub(in crate::node::control_plane) struct List {
-    pub(in crate::node::control_plane) active: Index,
+pub(super) struct List {
+    active: Index,
     expired: Index,
     /// All revocations, by expiry time. The revocation is always `Some`. `None` serves as the bound
     /// of a range.
@@ -21,8 +21,13 @@ pub(in crate::node::control_plane) struct List {
 
 impl List {
     /// Returns the number of unexpired revocations.
-    pub(in crate::node::control_plane) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.active.all().len()
+    }
+
+    /// Returns the unexpired revocations.
+    pub(super) const fn active(&self) -> &Index {
+        &self.active
     }
 
     /// Returns the wall-clock time, in Unix seconds.
@@ -79,7 +84,7 @@ impl List {
         if of == Revoked::Subject && name.text().contains('@') {
             let folded = name.normalized();
             sets.flatten()
-                .filter(|it| it.of == of && it.name.normalized() == folded)
+                .filter(|other| other.of == of && other.name.normalized() == folded)
                 .cloned()
                 .collect()
         } else {

@@ -5,9 +5,9 @@ mod legacy;
 pub(crate) mod list;
 mod requests;
 
-pub(super) use requests::AppliedEdit;
+pub(super) use requests::{AppliedEdit, audit_text, prepare_edit};
 
-use crate::access::auth::index::{Change, Update};
+use crate::access::auth::index::{Change, Index, Update};
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
@@ -23,7 +23,7 @@ use list::{CAPACITY_WARNING_THRESHOLD, List, REVOCATIONS_MAX};
 /// The revocations that the node enforces, decoded from its records.
 #[derive(Default, Debug)]
 pub(super) struct Revocations {
-    pub(super) list: List,
+    list: List,
     legacy_entries: LegacyEntries,
     /// The changes that have not been sent to the verifier yet.
     unsent_changes: Vec<Change>,
@@ -88,8 +88,8 @@ impl Revocations {
                 None => {}
             },
             Input::Import(revocation) => {
-                let (key, expires) =
-                    (revocation.key(), UnixTime::from_unix(revocation.until.into()));
+                let key = revocation.key();
+                let expires = UnixTime::from_unix(revocation.until.into());
                 // Ignore a full list here: the node that received the request reports it.
                 _ = records.import_unversioned(Kind::REVOCATION, key.as_bytes(), &[], expires);
             }
@@ -116,6 +116,22 @@ impl Revocations {
         })
     }
 
+    /// Returns the unexpired revocations.
+    pub(super) const fn active(&self) -> &Index {
+        self.list.active()
+    }
+
+    /// Returns the revocations of tokens, in the form that the verifier enforces.
+    pub(super) fn of_tokens(&self) -> Index {
+        let active = self.active().all().iter();
+        let of_tokens = active.filter(|revocation| revocation.of != Revoked::Tunnels);
+        of_tokens.map(Revocation::normalized).collect::<BTreeSet<_>>().into()
+    }
+
+    pub(super) fn is_near_limit(&self) -> bool {
+        self.list.len() >= CAPACITY_WARNING_THRESHOLD
+    }
+
     fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
         if !self.list.insert(revocation) {
             return;
@@ -130,7 +146,8 @@ impl Revocations {
         if is_joining || !self.list.contains(revocation) {
             return;
         }
-        let (what, name) = (revocation.of.name(), revocation.name.text());
+        let what = revocation.of.name();
+        let name = revocation.name.text();
         if revocation.of == Revoked::Tunnels {
             self.actions.extend(name.parse().map(Action::Disconnect));
         }
@@ -140,7 +157,8 @@ impl Revocations {
     fn stop_enforcing(&mut self, revocation: &Revocation) {
         if self.list.remove(revocation) {
             self.publish(revocation);
-            let (what, name) = (revocation.of.name(), revocation.name.text());
+            let what = revocation.of.name();
+            let name = revocation.name.text();
             self.actions.push_back(Action::Event(Event::RevocationRemoved { what, name }));
         }
     }
@@ -160,7 +178,8 @@ impl Revocations {
     }
 
     fn warn_if_nearly_full(&mut self) {
-        let (count, limit) = (self.list.len(), REVOCATIONS_MAX);
+        let count = self.list.len();
+        let limit = REVOCATIONS_MAX;
         // Warn again only after the list has become clearly shorter.
         self.capacity_warning_logged &= count > CAPACITY_WARNING_THRESHOLD / 10 * 9;
         if count >= CAPACITY_WARNING_THRESHOLD
@@ -168,5 +187,48 @@ impl Revocations {
         {
             self.actions.push_back(Action::Event(Event::RevocationsNearlyFull { count, limit }));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::machine::Machine as _;
+    use crate::node::api::admin::Edit;
+    use crate::node::control_plane::test_kit::empty_records;
+
+    /// Returns revocations in which the subject `ann` is revoked for 100 seconds.
+    fn with_revoked_subject(records: &mut records::Machine) -> Revocations {
+        let mut revocations = Revocations::new(vec![Port::Upstream], None);
+        let revocation = Revocation::with_duration(Revoked::Subject, TokenName::new("ann"), 1, 100);
+        let edit = Edit::Add { revocation, tunnels: 0, issuers: BTreeSet::new() };
+        revocations.edit(edit, records).unwrap();
+        while let Some(action) = records.poll() {
+            if let records::Action::Changed(record) = action {
+                revocations.handle(Input::Record { record, is_joining: false }, records);
+            }
+        }
+        assert!(matches!(revocations.take_update().unwrap().changes[..], [Change::Add(_)]));
+        revocations
+    }
+
+    #[test]
+    fn expired_revocation_applies_again_if_the_clock_goes_back() {
+        let mut records = empty_records();
+        let mut revocations = with_revoked_subject(&mut records);
+        revocations.handle(Input::Time(1_000_000), &mut records);
+        assert!(revocations.active().all().is_empty());
+        revocations.handle(Input::Time(50), &mut records);
+        assert_eq!(revocations.active().all().len(), 1);
+    }
+
+    #[test]
+    fn removal_reaches_the_verifier_and_cannot_be_repeated() {
+        let mut records = empty_records();
+        let mut revocations = with_revoked_subject(&mut records);
+        let removal = Edit::Remove(Revoked::Subject, TokenName::new("ann"));
+        assert!(revocations.edit(removal.clone(), &mut records).is_ok());
+        assert!(matches!(revocations.take_update().unwrap().changes[..], [Change::Remove(_)]));
+        assert!(revocations.edit(removal, &mut records).is_err());
     }
 }

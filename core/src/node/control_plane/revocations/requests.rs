@@ -9,14 +9,15 @@ use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::Warnings;
 use crate::cluster::management::Registry;
-use crate::cluster::records::{self, Kind};
+use crate::cluster::records::{self, Kind, Record};
 use crate::interface::host::Port;
 use crate::node::api::admin::Edit;
-use crate::node::api::admin::{Request, Response};
-use crate::node::api::management::remaining_access;
-use crate::node::control_plane::ControlPlane;
-use crate::node::control_plane::confirmations::Outcome;
+use crate::node::api::admin::Response;
+use crate::node::api::management::{Management, remaining_access};
+use crate::node::api::node_view::ClusterView;
 use crate::node::control_plane::pushes::PUSHES_SINCE;
+use crate::node::model::clocks::Clocks;
+use crate::node::model::config::NodeConfig;
 use crate::node::model::status::report::{Receipt, StatusReport};
 use crate::node::model::status::{Paging, listing};
 use crate::proxy::local_response;
@@ -29,165 +30,34 @@ pub(in crate::node::control_plane) enum AppliedEdit {
     Remove(Vec<Revocation>),
 }
 
-impl ControlPlane {
-    /// Makes an operator's change, and responds once it is in effect.
-    pub(in crate::node::control_plane) fn edit_revocations(
-        &mut self,
-        request: &Request,
-        mut edit: Edit,
-    ) {
-        if let Edit::Add { revocation, .. } = &mut edit {
-            let meant = self
-                .config
-                .endpoint_at(&revocation.name.text())
-                .filter(|_| !revocation.of.supports_issuer());
-            let why = misspelling_hint(revocation, &self.snapshot.registry)
-                .map(|why| why + ", or name an issuer to keep this spelling");
-            if let Some(why) = why.or(meant.map(|id| format!("expected {id}, not its host name"))) {
-                let why = format!("nothing was revoked: {why}");
-                return self.respond(request.id, refusal(Reason::InvalidQuery, &why));
-            }
-            *revocation = self.clocks().adjust_revocation_time(revocation);
-        }
-        let (action, of, name) = match &edit {
-            Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
-            Edit::Remove(of, name) => ("unrevoke", *of, name),
-        };
-        let object = format!("{} {}", of.name(), name.without_issuer().text());
-        let before = self.records.summary();
-        let is_removal = matches!(edit, Edit::Remove(..));
-        match self.revocations.edit(edit, &mut self.records) {
-            Ok(requested) => {
-                let changed = match &requested {
-                    AppliedEdit::Add(added, _) => core::slice::from_ref(added),
-                    AppliedEdit::Remove(all) => all,
-                };
-                let record = |it: &Revocation| {
-                    self.records.record(Kind::REVOCATION, it.key().as_bytes()).cloned()
-                };
-                let mut written: Vec<_> = changed.iter().filter_map(record).collect();
-                if let (AppliedEdit::Add(added, _), Some(objects)) = (&requested, &self.management)
-                {
-                    written.extend(objects.backdate_credentials(added, &mut self.records));
-                }
-                self.await_confirmation(request, Outcome::Revocation(requested), written);
-                self.push_changes(None);
-            }
-            // A missing node may still have the revocation, or may have received it meanwhile.
-            Err(response) if is_removal => {
-                let warnings = self.cluster_view().missing_node_warnings(&request.caller);
-                self.respond(request.id, response.with_warnings(warnings));
-            }
-            Err(response) => self.respond(request.id, response),
-        }
-        self.pump_revocations();
-        self.pump_records();
-        if self.records.summary() != before {
-            self.audit(request, action, object);
-        }
-    }
-
-    /// Returns the response to a change that this node enforces and has stored. It is an error if
-    /// a new revocation may miss tokens.
-    pub(in crate::node::control_plane) fn revocation_receipt(
+impl AppliedEdit {
+    /// Returns the records that all nodes must have. For a new revocation, this first backdates the
+    /// credentials that it would otherwise miss.
+    pub(in crate::node::control_plane) fn complete_records(
         &self,
-        change: AppliedEdit,
-        partial: Option<&str>,
-    ) -> Response {
-        let Revocations {
-            list,
-            legacy_entries: legacy,
-            token_ports,
-            trusted_issuers,
-            login_issuer,
-            ..
-        } = &self.revocations;
-        let gossip = self.gossip();
-        let older = || {
-            gossip
-                .into_iter()
-                .flat_map(|it| nodes_without_records(it).map(move |instance| (it, instance)))
+        records: &mut records::Machine,
+        management: Option<&Management>,
+    ) -> Vec<Record> {
+        let changed = match self {
+            Self::Add(added, _) => core::slice::from_ref(added),
+            Self::Remove(all) => all,
         };
-        let is_isolated =
-            !self.cluster_view().join_failures.is_empty() || self.missing_rules_warning().is_some();
-        let mut receipt = Receipt {
-            added: None,
-            revocations: list.len(),
-            stored: self.records.has_storage(),
-            unauthenticated_ports: [Port::Upstream, Port::Proxy].into(),
-            older_nodes: older().count(),
-            unknown_issuer: false,
-            warnings: Warnings::default(),
+        let record = |revocation: &Revocation| {
+            records.record(Kind::REVOCATION, revocation.key().as_bytes()).cloned()
         };
-        receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
-        receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
-        if receipt.older_nodes == 0
-            && self.cluster_view().oldest_version().is_some_and(|it| it < PUSHES_SINCE)
+        let mut written: Vec<_> = changed.iter().filter_map(record).collect();
+        if let Self::Add(added, _) = self
+            && let Some(management) = management
         {
-            receipt.warnings.add("unsupported_node", [UNCONFIRMED_MESSAGE]);
+            written.extend(management.backdate_credentials(added, records));
         }
-        receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
-        let report = match change {
-            AppliedEdit::Add(revocation, tunnels) => {
-                let clocks = self.clocks();
-                if !older().all(|node| legacy.can_replicate_to(&revocation, node, list.now())) {
-                    return refusal(Reason::Overloaded, OLDER_NODES_FULL_MESSAGE);
-                } else if let Some(skew) = clocks.uncovered_skew(&revocation) {
-                    let why = format!(
-                        "the revocation is in effect but may miss recent tokens, because {}: \
-                         correct the clocks and repeat the request, or revoke the tokens by ID",
-                        skew.describe()
-                    );
-                    return refusal(Reason::Internal, &why);
-                }
-                let is_address =
-                    revocation.of == Revoked::Subject && revocation.name.text().contains('@');
-                if is_address
-                    && self.cluster_view().oldest_version().is_some_and(|it| it < [0, 1, 4])
-                {
-                    receipt.warnings.add("unsupported_node", [EXACT_CASE_MESSAGE]);
-                }
-                let named = list.find_by_name(revocation.of, &revocation.name);
-                if named
-                    .iter()
-                    .any(|it| it.until > revocation.until && revocation.expires_at() < u64::MAX)
-                {
-                    receipt.warnings.add("revocation_outlasted", [LONGER_REVOCATION_MESSAGE]);
-                }
-                let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
-                let skew = worst.map(|it| it.describe() + "; synchronize the clocks");
-                receipt.warnings.add("clock_skew", skew);
-                receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
-                    let own = [TokenName::no_issuer(), TokenName::new(CREDENTIAL_ISSUER)];
-                    !own.iter().chain(trusted_issuers).chain(login_issuer).any(|it| *it == issuer)
-                });
-                let has_keys = token_ports.contains(&Port::Upstream);
-                if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
-                    // Logins accept sessions and tokens, even if the proxy port requires no tokens.
-                    receipt.unauthenticated_ports.retain(|port| *port != Port::Proxy);
-                }
-                remaining_access::after_revocation(
-                    &revocation,
-                    &self.snapshot.registry,
-                    &list.active,
-                    &self.records,
-                    &mut receipt.warnings,
-                );
-                receipt.added = Some(revocation.clone());
-                StatusReport::Revoked(revocation, tunnels, Some(receipt))
-            }
-            AppliedEdit::Remove(all) => {
-                let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
-                StatusReport::RevocationsRemoved(removed, receipt)
-            }
-        };
-        Response::Report(Box::new(report))
+        written
     }
 }
 
 impl Revocations {
     /// Writes an operator's change. Returns the response instead if there is nothing to confirm.
-    fn edit(
+    pub(in crate::node::control_plane) fn edit(
         &mut self,
         edit: Edit,
         records: &mut records::Machine,
@@ -195,8 +65,8 @@ impl Revocations {
         match edit {
             Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous_issuer_error(&issuers)),
             Edit::Add { revocation, tunnels, .. } => {
-                let (key, expires) =
-                    (revocation.key(), UnixTime::from_unix(revocation.until.into()));
+                let key = revocation.key();
+                let expires = UnixTime::from_unix(revocation.until.into());
                 let is_new = !self.list.is_expired(&revocation) && !self.list.contains(&revocation);
                 let disconnects = revocation.of == Revoked::Tunnels;
                 if is_new
@@ -228,6 +98,131 @@ impl Revocations {
             }
         }
     }
+
+    /// Returns the response to a change that this node enforces and has stored. It is an error if
+    /// a new revocation may miss tokens.
+    pub(in crate::node::control_plane) fn receipt(
+        &self,
+        change: AppliedEdit,
+        partial: Option<&str>,
+        cluster: &ClusterView<'_>,
+        registry: &Registry,
+        records: &records::Machine,
+    ) -> Response {
+        let Self {
+            list, legacy_entries: legacy, token_ports, trusted_issuers, login_issuer, ..
+        } = self;
+        let gossip = cluster.gossip;
+        let older = || {
+            gossip.into_iter().flat_map(|gossip| {
+                nodes_without_records(gossip).map(move |instance| (gossip, instance))
+            })
+        };
+        let is_isolated =
+            !cluster.join_failures.is_empty() || cluster.missing_rules_warning.is_some();
+        let mut receipt = Receipt {
+            added: None,
+            revocations: list.len(),
+            stored: records.has_storage(),
+            unauthenticated_ports: [Port::Upstream, Port::Proxy].into(),
+            older_nodes: older().count(),
+            unknown_issuer: false,
+            warnings: Warnings::default(),
+        };
+        receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
+        receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
+        if receipt.older_nodes == 0
+            && cluster.oldest_version().is_some_and(|oldest| oldest < PUSHES_SINCE)
+        {
+            receipt.warnings.add("unsupported_node", [UNCONFIRMED_MESSAGE]);
+        }
+        receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
+        let report = match change {
+            AppliedEdit::Add(revocation, tunnels) => {
+                let clocks = cluster.clocks();
+                if !older().all(|node| legacy.can_replicate_to(&revocation, node, list.now())) {
+                    return refusal(Reason::Overloaded, OLDER_NODES_FULL_MESSAGE);
+                } else if let Some(skew) = clocks.uncovered_skew(&revocation) {
+                    let why = format!(
+                        "the revocation is in effect but may miss recent tokens, because {}: \
+                         correct the clocks and repeat the request, or revoke the tokens by ID",
+                        skew.describe()
+                    );
+                    return refusal(Reason::Internal, &why);
+                }
+                let is_address =
+                    revocation.of == Revoked::Subject && revocation.name.text().contains('@');
+                if is_address && cluster.oldest_version().is_some_and(|oldest| oldest < [0, 1, 4]) {
+                    receipt.warnings.add("unsupported_node", [EXACT_CASE_MESSAGE]);
+                }
+                let named = list.find_by_name(revocation.of, &revocation.name);
+                if named.iter().any(|other| {
+                    other.until > revocation.until && revocation.expires_at() < u64::MAX
+                }) {
+                    receipt.warnings.add("revocation_outlasted", [LONGER_REVOCATION_MESSAGE]);
+                }
+                let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
+                let skew = worst.map(|skew| skew.describe() + "; synchronize the clocks");
+                receipt.warnings.add("clock_skew", skew);
+                receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
+                    let own = [TokenName::no_issuer(), TokenName::new(CREDENTIAL_ISSUER)];
+                    !own.iter()
+                        .chain(trusted_issuers)
+                        .chain(login_issuer)
+                        .any(|known| *known == issuer)
+                });
+                let has_keys = token_ports.contains(&Port::Upstream);
+                if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
+                    // Logins accept sessions and tokens, even if the proxy port requires no tokens.
+                    receipt.unauthenticated_ports.retain(|port| *port != Port::Proxy);
+                }
+                remaining_access::after_revocation(
+                    &revocation,
+                    registry,
+                    list.active(),
+                    records,
+                    &mut receipt.warnings,
+                );
+                receipt.added = Some(revocation.clone());
+                StatusReport::Revoked(revocation, tunnels, Some(receipt))
+            }
+            AppliedEdit::Remove(all) => {
+                let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
+                StatusReport::RevocationsRemoved(removed, receipt)
+            }
+        };
+        Response::Report(Box::new(report))
+    }
+}
+
+/// Adjusts a new revocation to the clocks of the cluster, or refuses it if it is misspelled.
+pub(in crate::node::control_plane) fn prepare_edit(
+    mut edit: Edit,
+    config: &NodeConfig,
+    registry: &Registry,
+    clocks: &Clocks<'_>,
+) -> Result<Edit, Response> {
+    if let Edit::Add { revocation, .. } = &mut edit {
+        let meant = config
+            .endpoint_at(&revocation.name.text())
+            .filter(|_| !revocation.of.supports_issuer());
+        let why = misspelling_hint(revocation, registry)
+            .map(|why| why + ", or name an issuer to keep this spelling");
+        if let Some(why) = why.or(meant.map(|id| format!("expected {id}, not its host name"))) {
+            return Err(refusal(Reason::InvalidQuery, &format!("nothing was revoked: {why}")));
+        }
+        *revocation = clocks.adjust_revocation_time(revocation);
+    }
+    Ok(edit)
+}
+
+/// Returns the action and the object with which the audit log describes a change.
+pub(in crate::node::control_plane) fn audit_text(edit: &Edit) -> (&'static str, String) {
+    let (action, of, name) = match edit {
+        Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
+        Edit::Remove(of, name) => ("unrevoke", *of, name),
+    };
+    (action, format!("{} {}", of.name(), name.without_issuer().text()))
 }
 
 /// Returns advice if a revocation without an issuer evidently misses what it is meant to revoke.
@@ -238,7 +233,7 @@ fn misspelling_hint(
     let text = Some(name.text()).filter(|_| of.supports_issuer() && name.issuer().is_none())?;
     let is_entry = ["*@", "@", "group:", "user:"].iter().any(|start| text.starts_with(start));
     if *of == Revoked::Subject
-        && (is_entry || text.split([',', ';', ' ']).filter(|it| it.contains('@')).count() > 1)
+        && (is_entry || text.split([',', ';', ' ']).filter(|word| word.contains('@')).count() > 1)
     {
         return Some("name one address or subject, without the syntax of an allow list".into());
     }
@@ -251,7 +246,7 @@ fn misspelling_hint(
         // Identity providers put prefixes such as `system:` in subjects.
         _ if text.contains(':') && !text.starts_with("mailto:") => return None,
         Revoked::Subject if objects.tenant(&lowercase).is_some() => &lowercase,
-        _ if objects.credentials.iter().any(|it| is_id(it.0)) => {
+        _ if objects.credentials.iter().any(|(key, _)| is_id(key)) => {
             let is_right = *of == Revoked::Token && text == lowercase;
             return (!is_right).then(|| format!("revoke the token {lowercase} instead"));
         }

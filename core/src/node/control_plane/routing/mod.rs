@@ -406,7 +406,7 @@ impl Routing {
             match change {
                 Change::Advertise(entry) => self.actions.push_back(Action::Advertise(entry)),
                 Change::Upstream(change) if change.target.is_remote() => {
-                    self.apply_change(cx.now, &change)
+                    self.apply_change(cx.now, &change);
                 }
                 Change::Upstream(change) => self.apply_local_change(cx.now, &change),
                 Change::Shortcut(target, bypassed_node) => {

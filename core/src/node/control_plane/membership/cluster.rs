@@ -30,12 +30,12 @@ use join::JoinLogCondition;
 /// The cluster state of a node.
 #[derive(Debug)]
 pub(super) struct Cluster {
-    pub(super) gossip: Gossip,
-    pub(super) peers: Peers,
+    gossip: Gossip,
+    peers: Peers,
     peer_requests: ConnMap<PeerRequest>,
-    pub(super) reachability: Reachability,
+    reachability: Reachability,
     /// When this node last regained contact with a node whose changes it may have missed.
-    pub(super) reunited_at: Option<Instant>,
+    reunited_at: Option<Instant>,
     /// When this node last ran. Gossip's timers wake it several times per second.
     active_at: Instant,
     conn_ids: ConnIds,
@@ -57,14 +57,14 @@ pub(super) struct Cluster {
     seeds: Seeds,
     abort_if_join_fails: bool,
     sync_timeout: Duration,
-    /// Actions for the driver. The control plane drains this queue after each call.
-    pub(super) actions: VecDeque<Action<Message>>,
+    /// Actions for the driver. They wait here until [`Self::poll_action`] is called.
+    actions: VecDeque<Action<Message>>,
     limits: Arc<Limits>,
 }
 
 /// An event from gossip that the control plane must handle.
 #[derive(Debug)]
-pub(super) enum Event {
+pub(in crate::node::control_plane) enum Event {
     /// Another node's directory has changed.
     DirectoryChanged(InstanceId, DirectoryEntry),
     /// An input for the node's records.
@@ -191,6 +191,31 @@ impl Cluster {
             | Input::Unlistened(_)
             | Input::Wall(_) => {}
         }
+    }
+
+    /// Records that this node may have missed changes until now.
+    pub(super) const fn on_reunion(&mut self, now: Instant) {
+        self.reunited_at = Some(now);
+    }
+
+    pub(super) fn poll_action(&mut self) -> Option<Action<Message>> {
+        self.actions.pop_front()
+    }
+
+    pub(super) const fn gossip_mut(&mut self) -> &mut Gossip {
+        &mut self.gossip
+    }
+
+    pub(super) const fn gossip(&self) -> &Gossip {
+        &self.gossip
+    }
+
+    pub(super) const fn peers(&self) -> &Peers {
+        &self.peers
+    }
+
+    pub(super) fn rejects_handshakes(&self, node: InstanceId) -> bool {
+        self.reachability.rejects_handshakes(node)
     }
 
     /// Returns whether a node is live, and nothing suggests that a request to it would time out.
@@ -371,10 +396,4 @@ impl Cluster {
         let timers = [self.seeds.deadline(), self.gossip.deadline(), self.reachability.deadline()];
         requests.chain(timers.into_iter().flatten()).chain(join).min()
     }
-}
-
-/// Returns the other live nodes.
-pub(super) fn peers_of(cluster: Option<&Cluster>) -> &Peers {
-    static NONE: Peers = Peers::new();
-    cluster.map_or(&NONE, |cluster| &cluster.peers)
 }

@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.
-    pub(in crate::node::control_plane) fn finish_join(
+    pub(in crate::node::control_plane::membership) fn finish_join(
         &mut self,
         now: Instant,
         records: &records::Machine,
@@ -50,12 +50,14 @@ impl Cluster {
     }
 
     /// Returns whether this node is alone although its seeds may name another node.
-    pub(in crate::node::control_plane) fn is_missing_peers(&self) -> bool {
+    pub(in crate::node::control_plane::membership) fn is_missing_peers(&self) -> bool {
         self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
     }
 
     /// Iterates over the seeds that name anything but this node and its live peers.
-    pub(in crate::node::control_plane) fn unanswered_seeds(&self) -> impl Iterator<Item = String> {
+    pub(in crate::node::control_plane::membership) fn unanswered_seeds(
+        &self,
+    ) -> impl Iterator<Item = String> {
         let me = self.gossip.me();
         self.seeds.unanswered(move |addr, responder| {
             addr == me.addr
@@ -65,7 +67,7 @@ impl Cluster {
     }
 
     /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
-    pub(in crate::node::control_plane) fn join_failures(
+    pub(in crate::node::control_plane::membership) fn join_failures(
         &self,
         now: Instant,
         records: &records::Machine,
@@ -97,7 +99,7 @@ impl Cluster {
     }
 
     /// Logs the join if it has waited only for the cluster's rules, which the node now has.
-    pub(in crate::node::control_plane) fn on_established(&mut self) {
+    pub(in crate::node::control_plane::membership) fn on_established(&mut self) {
         if core::mem::replace(&mut self.join_log, JoinLogCondition::Sync) == JoinLogCondition::Rules
         {
             self.log_join(true);

@@ -1,6 +1,6 @@
 //! HTTP requests to another node's gossip port (`spec/gossip.md`, `spec/admin.md`).
 
-use crate::basics::id::{InstanceId, QueryId};
+use crate::basics::id::{ConnId, InstanceId, QueryId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
@@ -9,9 +9,10 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::CONSULT_MAX;
 use crate::cluster::records::WriteLockRequest;
-use crate::interface::host::{Fault, Interest};
+use crate::interface::host::{Action, Fault, Interest};
 use crate::interface::log_event::JoinError;
 use crate::node::api::admin::RequestId;
+use crate::node::message::Message;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::client;
 use crate::protocols::tunnel::node::SYNC_PATH;
@@ -20,9 +21,9 @@ use http::Method;
 /// An HTTP request to another node, on a dedicated connection.
 #[derive(Debug)]
 pub(super) struct PeerRequest {
-    pub(super) purpose: Purpose,
-    pub(super) interest: Interest,
-    pub(super) addr: SocketAddr,
+    purpose: Purpose,
+    interest: Interest,
+    addr: SocketAddr,
     /// The HTTP client, once the connection is established.
     http: Option<client::Machine>,
     response_body: BytesMut,
@@ -36,7 +37,7 @@ pub(super) struct PeerRequest {
 
 /// The content of a request to another node, and the recipient of the response.
 #[derive(Debug)]
-pub(super) enum Purpose {
+pub(in crate::node::control_plane) enum Purpose {
     /// A gossip sync request with this body.
     Gossip(QueryId, Bytes),
     /// A request for the records of this instance, with this body.
@@ -166,6 +167,25 @@ impl PeerRequest {
             }
         }
         Progress::Pending
+    }
+
+    /// Tells the driver if the request has bytes to send or can receive again.
+    pub(super) fn update_interest(&mut self, conn: ConnId, out: &mut VecDeque<Action<Message>>) {
+        let mut interest = self.interest;
+        interest.update(conn, self.outbox(), self.read_capacity(), out);
+        self.interest = interest;
+    }
+
+    pub(super) fn into_purpose(self) -> Purpose {
+        self.purpose
+    }
+
+    pub(super) const fn purpose(&self) -> &Purpose {
+        &self.purpose
+    }
+
+    pub(super) const fn addr(&self) -> SocketAddr {
+        self.addr
     }
 
     /// Returns why the request failed to reach a node of this cluster: either some other server

@@ -11,14 +11,14 @@ use crate::cluster::{gossip, records};
 use crate::interface::host::{Action, Fault, Transport};
 use crate::interface::log_event::JoinError;
 use crate::node::api::admin::{RequestId, Response};
-use crate::node::control_plane::peer_request::{PeerRequest, Progress, Purpose};
-use crate::node::control_plane::reachability::PROBE_TIMEOUT;
+use crate::node::control_plane::membership::peer_request::{PeerRequest, Progress, Purpose};
+use crate::node::control_plane::membership::reachability::PROBE_TIMEOUT;
 use crate::node::model::roster::SILENCE;
 use crate::protocols::http1::client;
 
 impl Cluster {
     /// Forwards an operator's status query to the node with the name `node`.
-    pub(in crate::node::control_plane) fn forward_status_query(
+    pub(in crate::node::control_plane::membership) fn forward_status_query(
         &mut self,
         now: Instant,
         id: RequestId,
@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
-    pub(in crate::node::control_plane) fn pull_records(
+    pub(in crate::node::control_plane::membership) fn pull_records(
         &mut self,
         now: Instant,
         request: records::Request,
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Starts a request to another node. Its result always follows, at the latest at `due`.
-    pub(in crate::node::control_plane) fn start_peer_request(
+    pub(in crate::node::control_plane::membership) fn start_peer_request(
         &mut self,
         now: Instant,
         purpose: Purpose,
@@ -87,12 +87,13 @@ impl Cluster {
         self.conn_ids.release(conn);
         self.update_reachability(now, &request, answer.is_err().then_some(&missing));
         let body = answer.clone().ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
-        match request.purpose {
+        let addr = request.addr();
+        match request.into_purpose() {
             Purpose::Gossip(ask, _) => {
                 match body.as_deref().map(gossip::wire::open) {
-                    None => self.seeds.record_failure(now, request.addr, missing),
+                    None => self.seeds.record_failure(now, addr, missing),
                     Some(Ok((envelope, _))) => {
-                        self.seeds.record_responder(request.addr, envelope.from);
+                        self.seeds.record_responder(addr, envelope.from);
                     }
                     Some(Err(_)) => {}
                 }
@@ -108,7 +109,7 @@ impl Cluster {
                 self.pending_events.push(Event::PushResponse(push, peer, body));
             }
             Purpose::SeedProbe(_) if answer.is_err() => {
-                self.seeds.record_failure(now, request.addr, missing);
+                self.seeds.record_failure(now, addr, missing);
             }
             Purpose::Probe(..) | Purpose::SeedProbe(_) => {}
             Purpose::UsageHandover(to, _) => {
@@ -130,16 +131,17 @@ impl Cluster {
         request: &PeerRequest,
         failure: Option<&JoinError>,
     ) {
-        let at_address = self.peers.iter().filter(|(_, peer)| peer.addr == request.addr);
+        let at_address = self.peers.iter().filter(|(_, peer)| peer.addr == request.addr());
         for node in at_address.map(|(node, _)| *node) {
             if failure.is_none() {
                 if self.reachability.clear(node).is_some_and(|since| since + SILENCE <= now) {
                     self.reunited_at = Some(now);
                 }
-            } else if matches!(request.purpose, Purpose::Probe(probed, _) if probed == node) {
+            } else if matches!(request.purpose(), Purpose::Probe(probed, _) if *probed == node) {
                 let is_rejected = matches!(failure, Some(JoinError::Other));
                 self.reachability.on_probe_failed(now, node, is_rejected);
-            } else if !(request.is_connected() && matches!(request.purpose, Purpose::WriteLock(..)))
+            } else if !(request.is_connected()
+                && matches!(request.purpose(), Purpose::WriteLock(..)))
             {
                 // A node holds a request for the write lock for as long as it needs the lock.
                 self.reachability.on_failure(now, node);
@@ -148,7 +150,7 @@ impl Cluster {
     }
 
     /// Tests whether a node is reachable, because a worker's link to it has failed.
-    pub(in crate::node::control_plane) fn on_link_failure(
+    pub(in crate::node::control_plane::membership) fn on_link_failure(
         &mut self,
         now: Instant,
         node: InstanceId,
@@ -185,14 +187,7 @@ impl Cluster {
             while let Some(request) = self.peer_requests.get_mut(conn) {
                 match request.pump(now) {
                     Progress::Pending => {
-                        let mut interest = request.interest;
-                        interest.update(
-                            conn,
-                            request.outbox(),
-                            request.read_capacity(),
-                            &mut self.actions,
-                        );
-                        request.interest = interest;
+                        request.update_interest(conn, &mut self.actions);
                         break;
                     }
                     Progress::SendFin => self.actions.push_back(Action::Finish(conn)),
@@ -206,11 +201,14 @@ impl Cluster {
         }
     }
 
-    pub(in crate::node::control_plane) fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
+    pub(in crate::node::control_plane::membership) fn outbox(
+        &self,
+        conn: ConnId,
+    ) -> Option<&Outbox> {
         self.peer_requests.get(conn).and_then(PeerRequest::outbox)
     }
 
-    pub(in crate::node::control_plane) fn read_capacity(&self, conn: ConnId) -> usize {
+    pub(in crate::node::control_plane::membership) fn read_capacity(&self, conn: ConnId) -> usize {
         self.peer_requests.get(conn).map_or(0, PeerRequest::read_capacity)
     }
 }

@@ -1,0 +1,238 @@
+//! Takes a change of access through its steps: the write lock, the change itself, the push to the
+//! other nodes, and the confirmation.
+
+use super::confirmations::{Confirmed, EnforcedSerials, Outcome};
+use super::membership::Purpose;
+use super::pushes::{self, Audience, PUSH_TIMEOUT, PUSHES_SINCE};
+use super::{ControlPlane, revocations, write_lock};
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::cluster::api::management::AuditEntry;
+use crate::cluster::records::{Input, Kind, Page, Push, Record, WriteLockRequest};
+use crate::node::api::admin::{Edit, Operation, Request, Response};
+use crate::node::api::management::{Context, WRITE_LOCK_SINCE, ports};
+use crate::node::api::node_view::EffectiveAccess;
+
+impl ControlPlane {
+    /// Asks for the write lock, runs the changes that have waited for it, and grants it to other
+    /// nodes.
+    pub(super) fn pump_write_lock(&mut self) {
+        if self.write_lock.is_idle() {
+            return;
+        }
+        let members = self.membership.recipients(WRITE_LOCK_SINCE);
+        let members = members.filter(|_| self.records.shares_secrets()).collect();
+        while let Some(action) = self.write_lock.poll(self.io.now(), &members) {
+            match action {
+                write_lock::Action::SendRequest(addr, mut request, due) => {
+                    request.after_sequence =
+                        request.after_sequence.max(self.records.peer_cursor(request.to));
+                    let purpose = Purpose::WriteLock(request, request.encode());
+                    self.membership.send_request(&mut self.io, purpose, addr, due);
+                }
+                write_lock::Action::Grant(conn, request) => {
+                    let page = self.records.encode_page(
+                        request.to,
+                        request.after_sequence,
+                        &Kind::is_managed_object,
+                    );
+                    self.io.respond_to_peer(conn, page);
+                }
+                write_lock::Action::RunChanges { changes, ungranted } => {
+                    for change in &changes {
+                        self.run_management_request(change, ungranted.is_empty());
+                    }
+                    self.push_changes(Some(&ungranted));
+                }
+            }
+        }
+    }
+
+    pub(super) fn on_write_lock_response(
+        &mut self,
+        request: WriteLockRequest,
+        body: Option<Bytes>,
+    ) {
+        let page = body.and_then(|body| Page::decode(&body).ok());
+        let page = page.filter(|page| page.from == request.to);
+        self.write_lock.on_response(request, page.as_ref());
+        let records = page.map(|page| page.records).unwrap_or_default();
+        self.send_to_records(Input::Pushed(Push(records)));
+    }
+
+    /// Runs a request. `is_granted` is false for a change for which a node has not granted the
+    /// write lock.
+    pub(super) fn run_management_request(&mut self, request: &Arc<Request>, is_granted: bool) {
+        let Operation::Manage(command) = &request.operation else { return };
+        let now = self.io.now();
+        let cluster = self.membership.view(now, &self.records, self.missing_rules_warning());
+        let Some(management) = &mut self.management else {
+            return self.io.respond(request.id, Response::Error(Reason::NotFound));
+        };
+        let clocks = cluster.clocks();
+        let routes = self.routing.routes();
+        let access =
+            EffectiveAccess::new(&self.config, &self.snapshot, routes, self.routing.agents());
+        let node = Context {
+            now,
+            config: &self.config,
+            snapshot: &self.snapshot,
+            gossip: cluster.gossip,
+            peers: cluster.peers,
+            routes,
+            history: self.recorder.history(),
+            is_private: &|key| access.has_protected_agent(key),
+            revocations: self.revocations.active(),
+            is_joining: self.lifecycle.is_joining(),
+            oldest_version: cluster.oldest_version(),
+            has_unreachable_nodes: !is_granted || !cluster.roster.is_complete(),
+            roster: &cluster.roster,
+            read_warnings: cluster.read_warnings(&request.caller),
+            missing_rules_warning: cluster.missing_rules_warning.clone(),
+            is_usage_storage_full: self.usage.is_storage_full(),
+            clock_lead: clocks.plausible_lead(),
+            has_clock_skew: clocks.skews().next().is_some(),
+            invites: self.config.invites.as_deref(),
+        };
+        if let Some((output, records)) =
+            management.run((request, command), &node, &mut self.records)
+        {
+            self.await_confirmation(request, Outcome::Object(output), records);
+        }
+        self.pump_records();
+    }
+
+    /// Makes an operator's change to the revocations, and responds once it is in effect.
+    pub(super) fn edit_revocations(&mut self, request: &Request, edit: Edit) {
+        let clocks = self.membership.clocks(self.io.now());
+        let edit =
+            match revocations::prepare_edit(edit, &self.config, &self.snapshot.registry, &clocks) {
+                Ok(edit) => edit,
+                Err(refusal) => return self.io.respond(request.id, refusal),
+            };
+        let (action, object) = revocations::audit_text(&edit);
+        let before = self.records.summary();
+        let is_removal = matches!(edit, Edit::Remove(..));
+        match self.revocations.edit(edit, &mut self.records) {
+            Ok(applied) => {
+                let written = applied.complete_records(&mut self.records, self.management.as_ref());
+                self.await_confirmation(request, Outcome::Revocation(applied), written);
+                self.push_changes(None);
+            }
+            // A missing node may still have the revocation, or may have received it meanwhile.
+            Err(response) if is_removal => {
+                let warnings = self.cluster_view().missing_node_warnings(&request.caller);
+                self.io.respond(request.id, response.with_warnings(warnings));
+            }
+            Err(response) => self.io.respond(request.id, response),
+        }
+        self.pump_revocations();
+        self.pump_records();
+        if self.records.summary() != before {
+            self.audit(request, action, object);
+        }
+    }
+
+    /// Adds a change outside of the management API, such as a revocation, to the audit log.
+    pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
+        if let Some(management) = &mut self.management {
+            let change = AuditEntry { action: action.into(), object, ..AuditEntry::default() };
+            management.audit(request, &self.config, change, &mut self.records);
+            self.pump_records();
+        }
+    }
+
+    pub(super) fn pump_pushes(&mut self) {
+        while let Some(action) = self.pushes.poll() {
+            match action {
+                pushes::Action::Send(purpose, to) => {
+                    let due = self.io.now() + PUSH_TIMEOUT;
+                    self.membership.send_request(&mut self.io, purpose, to, due);
+                }
+                pushes::Action::Merge(response) => self.send_to_records(Input::Pushed(response)),
+                pushes::Action::ReleaseLock => self.write_lock.release(),
+                pushes::Action::Finished(requests, doubts) => {
+                    self.confirmations.on_pushed(&requests, &doubts);
+                }
+            }
+        }
+    }
+
+    /// Merges the records that another node has pushed, and acknowledges them once they are in
+    /// effect.
+    pub(super) fn receive_push(&mut self, conn: (WorkerId, ConnId), body: &[u8]) {
+        let Ok(push) = Push::decode(body) else {
+            return self.io.respond_to_peer(conn, Bytes::new());
+        };
+        if push.0.is_empty() {
+            return self.io.respond_to_peer(conn, push.encode());
+        }
+        let objects: Vec<Record> =
+            push.0.iter().filter(|record| record.kind.is_managed_object()).cloned().collect();
+        self.send_to_records(Input::Pushed(push));
+        self.pump_management();
+        self.publish_revocations();
+        let required = self.latest_serials();
+        self.confirmations.defer_receipt(self.io.now(), conn, &objects, &self.records, required);
+    }
+
+    /// Responds to the requests and pushes whose changes are in effect.
+    pub(super) fn confirm_changes(&mut self) {
+        self.confirmations.send_receipts(&mut self.io, &self.records, &self.port_failures);
+        let latest = self.latest_serials();
+        while let Some((id, change)) = self.confirmations.pop_confirmed(latest, &self.records) {
+            let response = match change {
+                Confirmed::NotStored(error) => error,
+                Confirmed::Object(mut output) => {
+                    if let Some(management) = &self.management {
+                        let index = &management.index().ports;
+                        let failures =
+                            self.port_failures.of_live_nodes(index, self.membership.peers());
+                        ports::mark_bind_failure(&mut output, failures);
+                    }
+                    output.into()
+                }
+                Confirmed::Revocation(edit, warning) => {
+                    let cluster = self.cluster_view();
+                    let registry = &self.snapshot.registry;
+                    self.revocations.receipt(
+                        edit,
+                        warning.as_deref(),
+                        &cluster,
+                        registry,
+                        &self.records,
+                    )
+                }
+            };
+            self.io.respond(id, response);
+        }
+    }
+
+    /// Responds to a request once its change is in effect. All nodes must have `records`, whether or
+    /// not this request has written them. The caller must then call [`Self::push_changes`].
+    fn await_confirmation(&mut self, request: &Request, outcome: Outcome, records: Vec<Record>) {
+        self.pushes.enqueue(request.id, records);
+        self.records.retry_storage();
+        self.confirmations.defer_response(self.io.now(), request, outcome);
+    }
+
+    /// Sends the queued records to the other nodes. If the changes have needed the write lock,
+    /// `ungranted` has the nodes that have not granted it.
+    fn push_changes(&mut self, ungranted: Option<&BTreeSet<InstanceId>>) {
+        let members = self.membership.recipients(PUSHES_SINCE);
+        let audience = Audience {
+            peers: self.membership.peers(),
+            roster: self.membership.roster(self.io.now(), &self.records),
+            recipients: members.filter_map(|(node, addr)| Some((node, addr?))).collect(),
+        };
+        self.pushes.start(&self.records, audience, ungranted);
+        self.pump_pushes();
+    }
+
+    /// Returns the serial numbers that cover all changes so far.
+    fn latest_serials(&self) -> EnforcedSerials {
+        let objects = self.management.as_ref().map_or(0, |management| management.registry().serial);
+        EnforcedSerials::new(objects, self.revocations.serial())
+    }
+}

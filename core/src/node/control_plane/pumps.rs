@@ -1,0 +1,253 @@
+//! Runs the parts in order, and performs their actions.
+//!
+//! A *pump* performs the actions that one part has queued. Most pumps directly follow an input to
+//! their part. The others run in [`ControlPlane::run_pumps`], which defines their order.
+
+use super::lifecycle::{self, Lifecycle};
+use super::limits::{self, Limiter};
+use super::membership::Event;
+use super::routing::{self, Routing};
+use super::{ControlPlane, usage};
+use crate::basics::machine::Machine;
+use crate::basics::prelude::*;
+use crate::basics::time::Instant;
+use crate::cluster::gossip;
+use crate::cluster::history::Input as HistoryInput;
+use crate::interface::event::Event as HostEvent;
+use crate::interface::host::Action;
+use crate::node::message::{DriverRequest, ToWorker};
+use crate::node::model::directory_entry::DirectoryEntry;
+
+impl ControlPlane {
+    /// Runs the pumps that depend on each other, before the driver takes an action.
+    pub(super) fn run_pumps(&mut self) {
+        // Gossip comes first, because its events change routes and records. It runs only once the
+        // driver has taken all earlier actions.
+        if !self.io.has_actions() && !self.lifecycle.is_stopped() {
+            self.pump_gossip();
+        }
+        if self.lifecycle.is_stopped() {
+            return;
+        }
+        // The write lock runs the changes, whose records update the registry. The management then
+        // publishes that registry, and only then can a change be confirmed.
+        self.pump_write_lock();
+        self.pump_management();
+        self.confirm_changes();
+        // The management runs gossip too, which can end the shutdown. `Done` must be the last
+        // action that the driver receives.
+        if self.lifecycle.is_stopped() {
+            return;
+        }
+        // Routes and revocations are published last, once for any number of changes.
+        self.update_routing(|routing, cx| routing.publish_routes(cx.now));
+        self.publish_revocations();
+        // The changes of the routes decide which agents a draining node asks next.
+        self.update_lifecycle(Lifecycle::advance_evacuation);
+        // Held calls return to their workers after the routes that they have waited for.
+        self.update_routing(|routing, _| routing.return_calls());
+    }
+
+    /// Ticks each part, and finishes the work that was due, so that the deadline is in the future.
+    pub(super) fn run_timers(&mut self, now: Instant) {
+        // Use the gossip deadline to detect that the process was suspended, for example by SIGSTOP.
+        // That deadline is always set in the near future, so it is long overdue only after a
+        // suspension.
+        let due = self.gossip().and_then(Machine::deadline);
+        self.routing.tick(now, due);
+        self.traffic.tick(now);
+        self.update_lifecycle(|lifecycle, _| lifecycle.expire_stage(now));
+        self.membership.tick(now);
+        if !self.lifecycle.is_stopped() {
+            self.queries.tick(now);
+            self.pump_queries();
+            self.tick_replicated_state(now);
+            // `run_pumps` may skip gossip, so it runs here, after the parts that can advertise.
+            self.pump_gossip();
+            // An early tick must have no effect, and gossip's timers are frequent enough.
+            if due.is_some_and(|due| due <= now) {
+                self.publish_cut_off();
+            }
+            self.update_limiter(Limiter::resolve_deferred);
+        }
+        if self.may_rebalance() {
+            self.update_routing(Routing::rebalance);
+        }
+        self.update_lifecycle(Lifecycle::tick);
+        self.routing.release_pending_calls(now);
+    }
+
+    /// Runs gossip and the requests to other nodes, and handles their events.
+    pub(super) fn pump_gossip(&mut self) {
+        let events = self.membership.pump(&mut self.io);
+        if events.iter().any(|event| matches!(event, Event::MemberChanged(_))) {
+            self.update_lifecycle(Lifecycle::on_peers_changed);
+            let peers = self.membership.peers();
+            self.routing.on_peers_changed(self.io.now(), peers);
+            self.io.broadcast(&ToWorker::Peers(Arc::new(peers.clone())));
+            self.acme.report_members(&mut self.io, peers);
+        }
+        if let Some(distances) = self.membership.take_distances() {
+            self.io.broadcast(&ToWorker::NodeDistances(Arc::new(distances)));
+        }
+        for event in events {
+            self.on_cluster_event(event);
+        }
+        if !self.lifecycle.is_stopped()
+            && let Some(event) = self.membership.finish_join(&mut self.io, &self.records)
+        {
+            self.on_cluster_event(event);
+        }
+    }
+
+    /// Passes an input to the routing, and performs the resulting actions.
+    pub(super) fn update_routing(
+        &mut self,
+        input: impl FnOnce(&mut Routing, &routing::Context<'_>),
+    ) {
+        let now = self.io.now();
+        let peers = self.membership.peers();
+        let cx = routing::Context { now, config: &self.config, snapshot: &self.snapshot, peers };
+        input(&mut self.routing, &cx);
+        while let Some(action) = self.routing.poll() {
+            match action {
+                routing::Action::Send(worker, message) => self.io.send_to_worker(worker, message),
+                routing::Action::Broadcast(message) => self.io.broadcast(&message),
+                routing::Action::Advertise(entry) => self.advertise(entry),
+                routing::Action::Log(event) => self.io.log(event),
+                routing::Action::Event(event) => self.io.emit(event),
+                routing::Action::RouteChanged { change, tunnels, is_online } => {
+                    self.limiter.on_route_changed(&change);
+                    self.send_to_history(HistoryInput::Online(change.key.id.clone(), is_online));
+                    self.lifecycle.on_route_changed(now, &change.key, &tunnels);
+                }
+                routing::Action::TunnelClosed(key) => {
+                    self.lifecycle.on_tunnel_closed(now, &key);
+                }
+                routing::Action::LastUpstreamLost(key) => {
+                    self.traffic.on_last_upstream_lost(now, &key);
+                }
+                routing::Action::SuspicionCleared(worker, conn) => {
+                    self.limiter.resume_counting((worker, conn));
+                }
+            }
+        }
+    }
+
+    /// Passes an input to the lifecycle, and performs the resulting actions.
+    pub(super) fn update_lifecycle(
+        &mut self,
+        input: impl FnOnce(&mut Lifecycle, &lifecycle::Context<'_>),
+    ) {
+        let peers = self.membership.peers();
+        let cx = lifecycle::Context { now: self.io.now(), routes: self.routing.routes(), peers };
+        input(&mut self.lifecycle, &cx);
+        while let Some(action) = self.lifecycle.poll() {
+            match action {
+                lifecycle::Action::Send(worker, message) => self.io.send_to_worker(worker, message),
+                lifecycle::Action::Broadcast(message) => self.io.broadcast(&message),
+                lifecycle::Action::Log(event) => self.io.log(event),
+                lifecycle::Action::Event(event) => self.io.emit(event),
+                lifecycle::Action::History(input) => self.send_to_history(input),
+                lifecycle::Action::Gossip(input) => {
+                    self.membership.send_to_gossip(self.io.now(), input);
+                }
+                lifecycle::Action::HandOverAndLeave => self.hand_over_and_leave(),
+                lifecycle::Action::FlushStorage => {
+                    self.usage.flush(&mut self.records, &self.snapshot.registry);
+                    if let Some(batch) = self.records.final_batch() {
+                        self.io.push(DriverRequest::Store(batch).send());
+                    }
+                }
+                lifecycle::Action::Done => self.io.push(Action::Done),
+            }
+        }
+    }
+
+    /// Passes an input to the limiter, and performs the resulting actions.
+    pub(super) fn update_limiter(
+        &mut self,
+        input: impl FnOnce(&mut Limiter, &limits::Context<'_>),
+    ) {
+        let cx = limits::Context {
+            now: self.io.now(),
+            routes: self.routing.routes(),
+            registry: &self.snapshot.registry,
+            suspected_tunnels: self.routing.suspected_tunnels(),
+        };
+        input(&mut self.limiter, &cx);
+        while let Some(action) = self.limiter.poll() {
+            match action {
+                limits::Action::Send(worker, message) => self.io.send_to_worker(worker, message),
+                limits::Action::Broadcast(message) => self.io.broadcast(&message),
+                limits::Action::SuspectOtherTunnels(endpoint, new) => {
+                    self.update_routing(|routing, _| routing.suspect_other_tunnels(&endpoint, new));
+                }
+            }
+        }
+    }
+
+    pub(super) fn pump_usage(&mut self) {
+        while let Some(action) = self.usage.poll() {
+            match action {
+                usage::Action::Send(purpose, to, due) => {
+                    self.membership.send_request(&mut self.io, purpose, to, due);
+                }
+                usage::Action::HandedOver => {
+                    self.membership.send_to_gossip(self.io.now(), gossip::Input::Leave);
+                }
+            }
+        }
+    }
+
+    /// Changes an entry in this node's gossip directory.
+    pub(super) fn advertise(&mut self, entry: DirectoryEntry) {
+        self.membership.advertise(self.io.now(), entry);
+    }
+
+    /// Ends the join, unless the ACME client must first install its certificates.
+    pub(super) fn mark_ready(&mut self) {
+        // The ACME client must have the domains before it confirms their certificates.
+        self.publish_registry();
+        if !self.lifecycle.is_joining() || self.acme.finish_join(&mut self.io, &self.membership) {
+            return;
+        }
+        self.lifecycle.start_serving();
+        self.send_to_history(HistoryInput::Ready);
+        if let Some(endpoints) = self.restart.expected_after_join(self.io.now(), self.history()) {
+            self.routing.expect(endpoints);
+        }
+        self.publish_revocations();
+        self.pump_management();
+        if self.bootstrap.awaits_rules()
+            && let Some(why) = self.missing_rules_warning()
+        {
+            self.io.emit(HostEvent::RulesMissing { why });
+        }
+        self.io.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
+    }
+
+    pub(super) fn may_rebalance(&self) -> bool {
+        self.gossip().is_some() && self.lifecycle.is_serving()
+    }
+
+    fn hand_over_and_leave(&mut self) {
+        let count = self.usage.close(&mut self.records, &self.snapshot.registry, &self.membership);
+        self.pump_records();
+        let recipients = usage::handover_recipients(&self.membership, self.management.as_ref());
+        self.usage.start_handover(self.io.now(), &self.records, count, recipients);
+        self.pump_usage();
+    }
+
+    /// Tells the workers when this node has lost or regained contact with all other nodes.
+    fn publish_cut_off(&mut self) {
+        if !self.lifecycle.is_serving() {
+            return;
+        }
+        let was_cut_off = self.snapshot.is_cut_off;
+        let is_cut_off = self.membership.is_cut_off(self.io.now(), &self.records, was_cut_off);
+        if is_cut_off != was_cut_off {
+            self.publish_snapshot(|snapshot| snapshot.is_cut_off = is_cut_off);
+        }
+    }
+}
