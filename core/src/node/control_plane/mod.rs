@@ -11,8 +11,8 @@
 //! | `admin.rs` | Requests of the admin API, to the queries and to the other parts |
 //! | `changes.rs` | A change of access, to the write lock, the push and the confirmation |
 //!
-//! A new routing signal goes into [`routing`], a new drain step into [`lifecycle`], and a new limit
-//! into [`limits`].
+//! [`lifecycle`] orders the node's shutdown, and [`limits`] counts the limits that span all workers.
+//! [`routing`] distributes the signals from which each worker's router chooses its targets.
 
 // The methods of `ControlPlane`.
 mod admin;

@@ -1,8 +1,8 @@
 //! The stages of a node, from joining its cluster to the end of its graceful shutdown.
 //!
-//! **A new drain step** goes into this part. A step that all workers must finish is a [`Stage`],
-//! and a reason to keep serving during the drain is a [`Wait`]. If another part has to act, add an
-//! [`Action`] for the control plane to pass on.
+//! A new drain step of the whole node goes into this part. A step that all workers must finish is a
+//! [`Stage`], and a reason to keep serving during the drain is a [`Wait`]. If another part has to
+//! act, add an [`Action`] for the control plane to pass on.
 
 mod evacuation;
 mod move_pacer;

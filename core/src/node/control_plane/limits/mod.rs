@@ -1,7 +1,7 @@
 //! Enforces the limits that cover the whole node: sums the workers' request rates, reserves quota
 //! for connections and tunnels, and limits the tenants' requests to the API.
 //!
-//! **A new limit** goes into this part if it counts across workers. A limit on tunnels is checked
+//! A new limit goes into this part if it counts across workers. A limit on tunnels is checked
 //! in `Limiter::claim`, or in `tenant_quotas.rs` if it belongs to a tenant.
 
 mod plain_names;

@@ -1,8 +1,8 @@
 //! Owns the node's routing table, and everything that decides which upstreams are in it.
 //!
-//! **A new routing signal** goes into this part: add a variant to [`Signal`], and handle it in
-//! `health.rs`. The control plane only converts the worker's message or the other node's directory
-//! entry to that variant.
+//! Each worker's router chooses targets, and is where a new routing signal takes effect. This part
+//! distributes the signals that other workers or nodes need: add a variant to [`Signal`], and handle
+//! it in `health.rs`.
 //!
 //! One input can change several routes, and other parts follow each change. All results therefore
 //! leave in order through one queue of [`Action`]s.

@@ -3,7 +3,7 @@
 //!
 //! A new limit goes here. The limiter decides what must wait, be refused or give way, and the worker
 //! passes that decision to the connection. Limits that span all workers are counted by the control
-//! plane, so the limiter also times out what [waits](waits) for the control plane.
+//! plane, so the limiter also times out what [`waits`] for the control plane.
 
 mod eviction;
 mod rates;
