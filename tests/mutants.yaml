@@ -666,7 +666,7 @@
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
   file: core/src/node/control_plane/mod.rs
-  find: self.routing.expect(expected);
+  find: self.routing.expect_endpoints(expected);
   replace: drop(expected);
   killed-by: { simulator: run --scenario single-restart }
 - name: former-single-server-waits-for-its-seeds

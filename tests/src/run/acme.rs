@@ -48,7 +48,14 @@ impl Run {
         };
         let clocks = (self.world.local(process), self.world.unix_time(process));
         let node = self.world.host::<ControlPlane>(machines[0]);
-        let client = AcmeClient::new(clocks, manager, names, vec!["proxy".into()], node);
+        let client = AcmeClient::new(
+            clocks,
+            manager,
+            names,
+            vec!["proxy".into()],
+            node.snapshot(),
+            node.records(),
+        );
         let location = Location { process, address: Recipient::Acme.address() };
         let mut driver = AcmeDriver::new(client, ca_address());
         let shape = &self.case.shape;

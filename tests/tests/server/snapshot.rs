@@ -46,7 +46,14 @@ impl Site {
             name_server: None,
         };
         let time = (rig.now, UnixTime::from_unix(1_800_000_000));
-        let client = AcmeClient::new(time, manager, names, vec!["proxy".into()], &rig.node);
+        let client = AcmeClient::new(
+            time,
+            manager,
+            names,
+            vec!["proxy".into()],
+            rig.node.snapshot(),
+            rig.node.records(),
+        );
         Self { rig, client, skipped: Vec::new(), requests: 0 }
     }
 

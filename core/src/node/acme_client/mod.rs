@@ -13,8 +13,7 @@ use crate::cluster::acme::{
     self, CertificateSpec, Challenge, ChallengeType, Input, Manager, Status,
 };
 use crate::cluster::challenges::{HttpChallenges, Zones};
-use crate::cluster::records::{Kind, WriteError};
-use crate::node::control_plane::ControlPlane;
+use crate::cluster::records::{self, Kind, WriteError};
 use crate::node::message::{CertificateUpdate, ToAcme};
 use crate::node::model::certificates::{AcmeReport, Row};
 use crate::node::model::snapshot::Snapshot;
@@ -83,21 +82,22 @@ pub enum Action {
 }
 
 impl AcmeClient {
-    /// Creates the client of `node`, which must not have been polled yet. The first actions install
-    /// the stored certificates, so a driver that performs them before it accepts connections fails
-    /// no handshake after a restart.
+    /// Creates the client from the snapshot and the records of a control plane that has not been
+    /// polled yet. The first actions install the stored certificates, so a driver that performs them
+    /// before it accepts connections fails no handshake after a restart.
     pub fn new(
         (now, unix_time): (Instant, UnixTime),
         manager: Manager,
         names: NamePolicy,
         ports: Vec<String>,
-        node: &ControlPlane,
+        snapshot: &Arc<Snapshot>,
+        records: &records::Machine,
     ) -> Self {
         let mut client = Self {
             manager,
             names,
             port_names: ports,
-            snapshot: Arc::clone(node.snapshot()),
+            snapshot: Arc::clone(snapshot),
             certificate_specs: Vec::new(),
             skipped_hosts: BTreeSet::new(),
             challenges: Vec::new(),
@@ -110,8 +110,8 @@ impl AcmeClient {
             actions: VecDeque::new(),
         };
         client.handle(now, Input::UnixTime(unix_time));
-        for record in node.records().iter(Kind::ACME) {
-            let value = node.records().get(Kind::ACME, &record.key).map(Bytes::copy_from_slice);
+        for record in records.iter(Kind::ACME) {
+            let value = records.get(Kind::ACME, &record.key).map(Bytes::copy_from_slice);
             client.handle(now, Input::Record { key: Bytes::copy_from_slice(&record.key), value });
         }
         client.update_names(now);

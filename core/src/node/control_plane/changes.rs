@@ -116,7 +116,8 @@ impl ControlPlane {
         let is_removal = matches!(edit, Edit::Remove(..));
         match self.revocations.edit(edit, &mut self.records) {
             Ok(applied) => {
-                let written = applied.complete_records(&mut self.records, self.management.as_ref());
+                let written = applied
+                    .backdate_and_collect_records(&mut self.records, self.management.as_ref());
                 self.await_confirmation(request, Outcome::Revocation(applied), written);
                 self.push_changes(None);
             }

@@ -1,7 +1,8 @@
 //! The control plane of a node: routing table, replicated state, cluster membership and shutdown.
 //!
-//! [`ControlPlane`] only passes inputs and results between its parts. Each part owns its state, and
-//! either queues actions for the control plane to pass on, or writes to the shared [`Io`].
+//! [`ControlPlane`] passes inputs and results between its parts, and orders the steps that span
+//! several parts. Each part owns its state, and either queues actions for the control plane to pass
+//! on, or writes to the shared [`Io`].
 //!
 //! | File | What it connects |
 //! | --- | --- |
@@ -269,7 +270,7 @@ impl ControlPlane {
     /// Prepares a single server for the agents of its previous run.
     fn resume_single_server(&mut self, now: Instant) {
         if let Some(expected) = self.restart.expected_at_start(now, self.history()) {
-            self.routing.expect(expected);
+            self.routing.expect_endpoints(expected);
         }
         if self.restart.mark_single(&mut self.records) {
             self.pump_records();

@@ -73,7 +73,7 @@ impl ControlPlane {
         if self.may_rebalance() {
             self.update_routing(Routing::rebalance);
         }
-        self.update_lifecycle(Lifecycle::tick);
+        self.update_lifecycle(Lifecycle::review_wait);
         self.routing.release_pending_calls(now);
     }
 
@@ -215,7 +215,7 @@ impl ControlPlane {
         self.lifecycle.start_serving();
         self.send_to_history(HistoryInput::Ready);
         if let Some(endpoints) = self.restart.expected_after_join(self.io.now(), self.history()) {
-            self.routing.expect(endpoints);
+            self.routing.expect_endpoints(endpoints);
         }
         self.publish_revocations();
         self.pump_management();

@@ -60,7 +60,8 @@ impl Usage {
         self.ledger.add(now, unix_time, batch, registry);
     }
 
-    /// Writes the usage that is due, and this node's watermark.
+    /// Writes the usage that is due, and this node's watermark. The caller must then pump the
+    /// records.
     pub(super) fn write_due(
         &mut self,
         io: &mut Io,

@@ -191,3 +191,75 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const SUSPENSION_MIN: Duration = Duration::from_millis(250);
 /// The maximum number of held requests. Each node has only one in flight.
 const DEFERRED_MAX: usize = 8_192;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::basics::id::{ConnIds, Side};
+    use crate::node::api::admin::{Caller, Operation};
+    use crate::node::api::cluster_query::Job;
+    use crate::node::api::status_query::StatusQuery;
+    use crate::node::control_plane::test_kit::address;
+    use crate::node::model::status::Query;
+
+    const NOW: Instant = Instant::ZERO;
+
+    /// Returns the lock of `node` in a cluster of the nodes 1 and 2, with a change that waits for it.
+    fn contender(node: u8) -> (WriteLock, Members) {
+        let mut lock = WriteLock::new(InstanceId(node.into()));
+        let job = Job::Status(Box::new(StatusQuery::new(Query::Gossip)));
+        let mut change = Request::new(Caller::Anonymous, Operation::Query(job, None));
+        change.deadline = NOW + TIMEOUT * 3;
+        lock.enqueue(NOW, Arc::new(change));
+        let other = 3 - node;
+        (lock, [(InstanceId(other.into()), Some(address(other)))].into())
+    }
+
+    fn sent_request(lock: &mut WriteLock, now: Instant, members: &Members) -> WriteLockRequest {
+        let Some(Action::SendRequest(_, request, _)) = lock.poll(now, members) else {
+            panic!("the node has not asked for the lock");
+        };
+        request
+    }
+
+    #[test]
+    fn of_two_concurrent_changes_the_second_runs_only_after_the_first_is_released() {
+        let (mut first, first_members) = contender(1);
+        let (mut second, second_members) = contender(2);
+        let from_first = sent_request(&mut first, NOW, &first_members);
+        let from_second = sent_request(&mut second, NOW, &second_members);
+        let conn = (WorkerId(0), ConnIds::new(Side::Accepted).issue());
+        first.on_request(NOW, conn, from_second);
+        second.on_request(NOW, conn, from_first);
+        assert!(first.poll(NOW, &first_members).is_none());
+        assert!(matches!(second.poll(NOW, &second_members), Some(Action::Grant(..))));
+
+        let page = Page { from: InstanceId(2), up_to_sequence: 0, last: true, records: Vec::new() };
+        first.on_response(from_first, Some(&page));
+        assert!(matches!(first.poll(NOW, &first_members), Some(Action::RunChanges { .. })));
+        assert!(first.poll(NOW, &first_members).is_none());
+        first.release();
+        assert!(matches!(first.poll(NOW, &first_members), Some(Action::Grant(..))));
+    }
+
+    #[test]
+    fn change_runs_without_a_node_that_fails_to_respond() {
+        let (mut lock, members) = contender(1);
+        let request = sent_request(&mut lock, NOW, &members);
+        lock.on_response(request, None);
+        let Some(Action::RunChanges { changes, ungranted }) = lock.poll(NOW + TIMEOUT, &members)
+        else {
+            panic!("the change is still waiting");
+        };
+        assert_eq!(changes.len(), 1);
+        assert_eq!(ungranted, [InstanceId(2)].into());
+    }
+
+    #[test]
+    fn paused_node_asks_for_the_lock_again() {
+        let (mut lock, members) = contender(1);
+        let request = sent_request(&mut lock, NOW, &members);
+        lock.on_response(request, None);
+        assert!(sent_request(&mut lock, NOW + TIMEOUT * 2, &members).ticket > request.ticket);
+    }
+}

@@ -309,7 +309,14 @@ impl Plan {
             node_files::watch(&self.server, transports, mailboxes, files, invites, login, monitor)?;
         let acme = self.acme.take().map(|acme| {
             let outputs = (self.mailboxes.clone(), watcher.clone());
-            acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)
+            let snapshot = node.0.snapshot();
+            acme.start::<P>(
+                &self.server,
+                (self.clock, &self.seed),
+                outputs,
+                snapshot,
+                node.0.records(),
+            )
         });
         let acme = acme.transpose()?;
         #[cfg(unix)]

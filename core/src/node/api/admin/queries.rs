@@ -324,3 +324,37 @@ const QUERIES_MAX: usize = 32;
 const PEER_REQUESTS_MAX: usize = 48;
 /// The maximum number of nodes that one query waits for at a time.
 const REQUESTS_PER_QUERY: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::gossip::{NodeId, Settings};
+    use crate::node::api::admin::Caller;
+    use crate::node::api::status_query::StatusQuery;
+    use crate::node::model::status;
+
+    #[test]
+    fn query_continues_without_a_worker_that_does_not_reply_in_time() {
+        let address = ([127, 0, 0, 1], 8004).into();
+        let config =
+            NodeConfig::new(Settings::new(NodeId::parse(b"a").unwrap(), InstanceId(1), address, 1));
+        let timeout = Instant::ZERO + config.limits.status_timeout;
+        let mut queries = Queries::new(2, Arc::new(config));
+        let job = Job::Status(Box::new(StatusQuery::new(status::Query::Metrics)));
+        let mut request = Request::new(Caller::Anonymous, Operation::Query(job.clone(), None));
+        request.deadline = timeout + Duration::from_secs(10);
+        queries.handle(
+            Instant::ZERO,
+            Input::Start(Arc::new(request), Vec::new(), MissingNodes::new()),
+        );
+        let Some(Action::QueryWorker(_, id, _)) = queries.poll() else {
+            panic!("no worker was asked")
+        };
+        assert!(matches!(queries.poll(), Some(Action::QueryWorker(..))));
+
+        queries.handle(Instant::ZERO, Input::WorkerPart(id, job));
+        assert!(queries.poll().is_none());
+        queries.tick(timeout);
+        assert!(matches!(queries.poll(), Some(Action::QueryControlPlane(..))));
+    }
+}

@@ -147,3 +147,19 @@ const RETENTION_SECONDS: u64 = 400 * 24 * 3_600;
 /// The pace of the checks. A batch shares one write to storage, and blocks the node only briefly.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);
 const BATCH_MAX: usize = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_are_surveyed_once_per_interval_after_a_credential_is_used() {
+        let mut last_use = LastUse::default();
+        let due = Instant::ZERO + Duration::from_secs(SURVEY_SECONDS);
+        assert!(!last_use.start_survey(due, 2));
+        last_use.on_used(Instant::ZERO, "acme/1".into());
+        assert!(!last_use.start_survey(Instant::ZERO, 2));
+        assert!(last_use.start_survey(due, 2));
+        assert!(!last_use.start_survey(due, 2));
+    }
+}

@@ -66,7 +66,7 @@ impl<'a> ClusterView<'a> {
         older.map(|member| member.id.as_str())
     }
 
-    /// Returns the other nodes that a cluster-wide query asks, and the known nodes that member lacks.
+    /// Returns the other nodes that a cluster-wide query asks, and the known nodes that are missing.
     pub(in crate::node) fn query_recipients(
         &self,
         caller: &Caller,

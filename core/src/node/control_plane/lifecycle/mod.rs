@@ -282,7 +282,7 @@ impl Lifecycle {
     }
 
     /// Reviews what a draining node waits for.
-    pub(super) fn tick(&mut self, cx: &Context<'_>) {
+    pub(super) fn review_wait(&mut self, cx: &Context<'_>) {
         self.advance_evacuation(cx);
         self.advance_single_drain(|drain| drain.tick(cx.now));
     }
@@ -433,7 +433,7 @@ mod tests {
     #[test]
     fn single_server_surveys_its_workers_before_it_closes_its_ports() {
         let mut lifecycle = draining(NodeConfig { seeds: Vec::new(), ..member_config() });
-        lifecycle.tick(&Context { now: NOW, routes: &Routes::new(), peers: &Peers::new() });
+        lifecycle.review_wait(&Context { now: NOW, routes: &Routes::new(), peers: &Peers::new() });
         assert!(matches!(
             actions(&mut lifecycle)[..],
             [

@@ -1,7 +1,7 @@
 //! The node's membership in its cluster: gossip, seeds, and requests to the other nodes.
 //!
 //! A standalone node has no gossip. [`Membership`] presents it as a cluster without peers, so that
-//! the other parts need no case for it.
+//! most other parts need no case for it.
 
 mod cluster;
 mod peer_request;

@@ -33,7 +33,7 @@ pub(in crate::node::control_plane) enum AppliedEdit {
 impl AppliedEdit {
     /// Returns the records that all nodes must have. For a new revocation, this first backdates the
     /// credentials that it would otherwise miss.
-    pub(in crate::node::control_plane) fn complete_records(
+    pub(in crate::node::control_plane) fn backdate_and_collect_records(
         &self,
         records: &mut records::Machine,
         management: Option<&Management>,

@@ -246,8 +246,8 @@ impl Routing {
     }
 
     /// Makes calls wait for the agents that a restart has disconnected.
-    pub(super) fn expect(&mut self, endpoints: ExpectedEndpoints) {
-        self.pending_calls.expect(endpoints);
+    pub(super) fn expect_endpoints(&mut self, endpoints: ExpectedEndpoints) {
+        self.pending_calls.expect_endpoints(endpoints);
     }
 
     /// Handles a call for which a worker has no upstream. The call is returned to the worker after

@@ -43,7 +43,7 @@ struct HeldCall {
 
 impl PendingCalls {
     /// Makes calls wait for the agents that a restart has disconnected.
-    pub(super) fn expect(&mut self, endpoints: ExpectedEndpoints) {
+    pub(super) fn expect_endpoints(&mut self, endpoints: ExpectedEndpoints) {
         self.expected = endpoints;
     }
 

@@ -15,8 +15,9 @@ use crate::sys::thread::spawn;
 use crate::transport::tls::ManagedCertificate;
 use pico_core::internal::acme::{ChallengeType, ExternalAccount, Input, Manager, Options};
 use pico_core::internal::certificates::{AcmeClient, Action, NamePolicy, ToAcme};
-use pico_core::internal::server::ToControlPlane;
-use pico_core::node::{ControlPlane, Message};
+use pico_core::internal::records;
+use pico_core::internal::server::{Snapshot, ToControlPlane};
+use pico_core::node::Message;
 use pico_core::{Machine as _, Seed};
 use std::collections::BTreeMap;
 use std::mem;
@@ -54,12 +55,13 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Creates the client of `node`, and installs the certificates among the node's records.
+    /// Creates the client, and installs the certificates among the node's `records`.
     pub(super) fn new<P: Platform>(
         server: &Server,
         (clock, seed): (Clock, &Seed),
         outputs: Outputs,
-        node: &ControlPlane,
+        snapshot: &Arc<Snapshot>,
+        records: &records::Machine,
     ) -> Self {
         let settings = server.acme.clone().expect("only a node with ACME settings has a plan");
         let mut options = Options::new(settings.directory.clone(), server.node.node_id.clone());
@@ -84,7 +86,8 @@ impl Client {
                 manager,
                 names,
                 ports,
-                node,
+                snapshot,
+                records,
             ),
             clock,
             requests: Arc::new(Requests::new::<P>(settings.root_cas.clone())),

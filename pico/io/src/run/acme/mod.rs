@@ -18,8 +18,11 @@ pub(super) use client::Event;
 use dns::DnsServer;
 use dns_port::DnsPort;
 use pico_core::Seed;
-use pico_core::node::{ControlPlane, Message};
+use pico_core::internal::records;
+use pico_core::internal::server::Snapshot;
+use pico_core::node::Message;
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -57,21 +60,22 @@ impl BoundClient {
         self.dns.as_ref().map_or(Ok(()), DnsPort::log)
     }
 
-    /// Starts the client. The certificates among the records of `node` are in use when this
+    /// Starts the client. The certificates among the node's `records` are in use when this
     /// function returns, so a restarted node fails no handshake.
     pub(super) fn start<P: Platform>(
         self,
         server: &Server,
         (clock, seed): (Clock, &Seed),
         (mailboxes, watcher): (Mailboxes<Message>, Option<Watcher>),
-        node: &ControlPlane,
+        snapshot: &Arc<Snapshot>,
+        records: &records::Machine,
     ) -> io::Result<RunningClient> {
         let events = self.events;
         let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
         let outputs =
             client::Outputs { mailboxes, expiry_watcher: watcher, dns, events: events.clone() };
-        let client = Client::new::<P>(server, (clock, seed), outputs, node);
+        let client = Client::new::<P>(server, (clock, seed), outputs, snapshot, records);
         let thread = spawn("pico-acme", move || client.run(&receiver))?;
         Ok(RunningClient { events, thread: Some(thread) })
     }
