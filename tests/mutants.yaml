@@ -1832,8 +1832,8 @@
   killed-by: { tests: [server::usage] }
 - name: workers-do-not-share-bandwidth
   file: core/src/node/worker/limiter/shaper/scheduler.rs
-  find: bucket.full_at.max(now) + *used
-  replace: bucket.full_at.min(now + *used)
+  find: tokens.take(now, *used)
+  replace: tokens.take(now, *used * 0)
   killed-by: { tests: [server::bandwidth] }
 - name: reset-overtakes-delayed-data
   file: core/src/node/worker/limiter/shaper/downloads.rs

@@ -22,5 +22,6 @@ pub(crate) mod stream_map;
 pub mod throttle;
 pub mod time;
 pub mod timers;
+pub(crate) mod token_bucket;
 pub mod unix_time;
 pub(crate) mod varint;

@@ -1,8 +1,7 @@
 //! Request rate limiting with token buckets.
 //!
 //! Each rate limit has a bucket that refills in one second, and each request takes an equal part of
-//! it. A bucket is stored as the time at which it is full again (the theoretical arrival time of
-//! GCRA, ITU-T I.371).
+//! it.
 //!
 //! Each worker has its own buckets for the requests that it handles, and reports significant usage
 //! to the control plane. The control plane sums the reports in its own buckets, and notifies all
@@ -15,6 +14,7 @@
 use super::RateKey;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 
 /// A bounded set of token buckets: one per rate limit for each recently active address, token or
 /// endpoint.
@@ -31,7 +31,7 @@ pub(crate) struct Rates {
 #[derive(Clone, Copy, Default, Debug)]
 struct Bucket {
     /// The time at which the token bucket will have refilled completely.
-    full_at: Instant,
+    tokens: TokenBucket,
     /// The usage that has not been reported yet, expressed as the time that the token bucket needs
     /// to refill it.
     unreported_usage: Duration,
@@ -41,7 +41,7 @@ struct Bucket {
 
 impl Bucket {
     fn verdict(&self, now: Instant, limit: &RateLimit) -> Verdict {
-        if self.full_at.max(now) + limit.refill_interval() > now + SECOND {
+        if !self.tokens.holds(now, limit.refill_interval(), SECOND) {
             Verdict::Refused
         } else if (self.unreported_usage + self.unconfirmed_usage) * u32::from(limit.workers) * 2
             >= SECOND
@@ -106,7 +106,7 @@ impl Rates {
         if verdict != Verdict::Allowed {
             return verdict;
         }
-        bucket.full_at = bucket.full_at.max(now) + part;
+        bucket.tokens.take(now, part);
         if workers > 1 {
             bucket.unreported_usage += part;
         }
@@ -136,9 +136,9 @@ impl Rates {
         spent: Duration,
     ) -> RateReceipt {
         let bucket = self.bucket(now, &key);
-        bucket.full_at = bucket.full_at.max(now) + spent;
+        bucket.tokens.take(now, spent);
         bucket.unreported_usage += spent;
-        let filled = bucket.full_at - now;
+        let filled = bucket.tokens.time_until_full(now);
         if filled > SECOND && bucket.unreported_usage * 8 >= SECOND {
             bucket.unreported_usage = Duration::ZERO;
             self.updates.push((key.clone(), filled));
@@ -149,7 +149,7 @@ impl Rates {
     /// Applies a receipt to a worker's token bucket.
     pub(crate) fn apply_receipt(&mut self, now: Instant, receipt: &RateReceipt) {
         let bucket = self.bucket(now, &receipt.key);
-        bucket.full_at = bucket.full_at.max(now + receipt.time_until_full);
+        bucket.tokens.merge(now, receipt.time_until_full);
         // The bucket may have been evicted since the report.
         bucket.unconfirmed_usage = bucket.unconfirmed_usage.saturating_sub(receipt.reported_usage);
     }
@@ -157,8 +157,7 @@ impl Rates {
     /// Applies the node-wide usage from the control plane to a worker's token bucket. `filled` is
     /// the minimum time from now until the bucket has refilled completely.
     pub(crate) fn apply_update(&mut self, now: Instant, key: &RateKey, filled: Duration) {
-        let bucket = self.bucket(now, key);
-        bucket.full_at = bucket.full_at.max(now + filled);
+        self.bucket(now, key).tokens.merge(now, filled);
     }
 
     /// Removes and returns the token bucket updates that are waiting to be sent, if there are any.
@@ -182,7 +181,7 @@ impl Rates {
     fn evict(&mut self, now: Instant, key: &RateKey) {
         if self.last_sweep.is_none_or(|last| last + SECOND / 8 <= now) {
             self.last_sweep = Some(now);
-            self.buckets.retain(|_, bucket| bucket.full_at > now);
+            self.buckets.retain(|_, bucket| !bucket.tokens.is_full(now));
         }
         if self.buckets.len() >= BUCKETS_MAX {
             let next = self.buckets.range(key..).chain(&self.buckets).next();

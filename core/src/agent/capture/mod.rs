@@ -14,6 +14,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::to_u64;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
@@ -84,8 +85,8 @@ pub(super) struct Recorder {
     has_updates: bool,
     /// When the previous batch was sent.
     last_sent_at: Instant,
-    /// When the token bucket of batches is full again.
-    bucket_full_at: Instant,
+    /// The rate limit of batches.
+    batch_tokens: TokenBucket,
     awaits_ack: bool,
     captured_call_count: u64,
 }
@@ -98,7 +99,7 @@ impl Recorder {
             batch_bytes_remaining: options.batch_bytes_max,
             has_updates: false,
             last_sent_at: Instant::ZERO,
-            bucket_full_at: Instant::ZERO,
+            batch_tokens: TokenBucket::default(),
             awaits_ack: false,
             captured_call_count: 0,
         }
@@ -239,14 +240,14 @@ impl Recorder {
 
     /// Returns whether the rate limit allows a batch now. Sets the timer for the next token.
     fn take_token(&mut self, io: &mut Io) -> bool {
-        let horizon = io.now() + BATCH_INTERVAL * BATCH_BURST;
-        if self.bucket_full_at > horizon {
+        let now = io.now();
+        let capacity = BATCH_INTERVAL * (BATCH_BURST + 1);
+        if !self.batch_tokens.try_take(now, BATCH_INTERVAL, capacity) {
             return false;
         }
-        self.bucket_full_at = self.bucket_full_at.max(io.now()) + BATCH_INTERVAL;
-        if self.bucket_full_at > horizon {
-            let due = io.now() + self.bucket_full_at.since(horizon);
-            io.timers.schedule(Timer::CaptureBatch, Some(due));
+        let wait = self.batch_tokens.time_until(now, BATCH_INTERVAL, capacity);
+        if !wait.is_zero() {
+            io.timers.schedule(Timer::CaptureBatch, Some(now + wait));
         }
         true
     }

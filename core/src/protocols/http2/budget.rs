@@ -4,65 +4,63 @@
 //! CVE-2019-9518, CVE-2023-44487, CVE-2025-8671). A peer earns extra tokens through useful traffic.
 
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
+use core::time::Duration;
 
-/// A token bucket for one category of frames.
+/// The rate limit for one category of frames.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TokenBucket {
-    tokens: u64,
-    capacity: u64,
-    /// The number of tokens added per second.
-    refill_per_second: u64,
-    last_refill: Instant,
+pub(super) struct Budget {
+    bucket: TokenBucket,
+    /// The time in which the bucket regains one frame.
+    interval: Duration,
+    burst: u32,
 }
 
-impl TokenBucket {
-    /// Creates the bucket for stream resets that the peer sends or provokes.
-    pub(super) fn for_peer_resets(now: Instant) -> Self {
-        Self { tokens: 1000, capacity: 1000, refill_per_second: 33, last_refill: now }
+impl Budget {
+    /// Creates the budget for stream resets that the peer sends or provokes.
+    pub(super) fn for_peer_resets() -> Self {
+        Self::new(33, 1000)
     }
 
-    /// Creates the bucket for PING, SETTINGS, PRIORITY, empty and unknown frames, and small window
+    /// Creates the budget for PING, SETTINGS, PRIORITY, empty and unknown frames, and small window
     /// updates.
-    pub(super) fn for_overhead_frames(now: Instant) -> Self {
-        Self { tokens: 10_000, capacity: 10_000, refill_per_second: 330, last_refill: now }
+    pub(super) fn for_overhead_frames() -> Self {
+        Self::new(330, 10_000)
     }
 
-    /// Creates the bucket for the stream resets that Pico sends as a client. The rate stays below
+    /// Creates the budget for the stream resets that Pico sends as a client. The rate stays below
     /// the limit of Netty servers, which allow 200 resets in 30 seconds. Other servers allow more.
-    pub(super) fn for_own_resets(now: Instant) -> Self {
-        Self { tokens: 90, capacity: 90, refill_per_second: 3, last_refill: now }
+    pub(super) fn for_own_resets() -> Self {
+        Self::new(3, 90)
+    }
+
+    fn new(per_second: u32, burst: u32) -> Self {
+        Self {
+            bucket: TokenBucket::default(),
+            interval: Duration::from_secs(1) / per_second,
+            burst,
+        }
     }
 
     /// Takes one token. Returns `false` if the bucket is empty.
     pub(super) fn try_acquire(&mut self, now: Instant) -> bool {
-        let nanos = u64::try_from(now.since(self.last_refill).as_nanos()).unwrap_or(u64::MAX);
-        let earned = nanos / (NANOS_PER_SECOND / self.refill_per_second);
-        if earned > 0 {
-            self.add_tokens(earned);
-            self.last_refill = now;
-        }
-        let may = self.tokens > 0;
-        self.tokens = self.tokens.saturating_sub(1);
-        may
+        self.bucket.try_take(now, self.interval, self.interval * self.burst)
     }
 
     /// Adds tokens as a reward for useful work, up to the bucket's capacity.
     pub(super) fn add_tokens(&mut self, more: u64) {
-        self.tokens = self.tokens.saturating_add(more).min(self.capacity);
+        self.bucket.refund(self.interval.saturating_mul(u32::try_from(more).unwrap_or(u32::MAX)));
     }
 }
-
-const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use core::time::Duration;
 
     #[test]
     fn reset_budget_refills_with_time_and_useful_work() {
         let start = Instant::ZERO;
-        let mut budget = TokenBucket::for_peer_resets(start);
+        let mut budget = Budget::for_peer_resets();
         let spent = (0..2000).take_while(|_| budget.try_acquire(start)).count();
         assert_eq!(spent, 1000);
         budget.add_tokens(2);

@@ -6,7 +6,7 @@
 
 use super::StreamId;
 use super::actions::{CommonAction, push_data, push_written};
-use super::budget::TokenBucket;
+use super::budget::Budget;
 use super::ending::{Lifecycle, Timer};
 use super::flow::{BodyPart, IncomingBody, LengthMismatch, OutgoingBody};
 use super::frame::{self, ErrorCode, Kind};
@@ -77,8 +77,8 @@ pub(super) struct Connection<A> {
     pub(super) receive_window: usize,
     /// The peer's limit on concurrent streams.
     pub(super) peer_streams_max: u32,
-    pub(super) reset_budget: TokenBucket,
-    pub(super) frame_budget: TokenBucket,
+    pub(super) reset_budget: Budget,
+    pub(super) frame_budget: Budget,
     pub(super) actions: VecDeque<A>,
     pub(super) lifecycle: Lifecycle,
     pub(super) eof: bool,
@@ -126,8 +126,8 @@ impl<A: CommonAction> Connection<A> {
             last_stream_id: 0,
             receive_window: INITIAL_WINDOW,
             peer_streams_max: DEFAULT_PEER_STREAMS_MAX,
-            reset_budget: TokenBucket::for_peer_resets(now),
-            frame_budget: TokenBucket::for_overhead_frames(now),
+            reset_budget: Budget::for_peer_resets(),
+            frame_budget: Budget::for_overhead_frames(),
             actions: VecDeque::new(),
             lifecycle: Lifecycle::Open,
             eof: false,

@@ -6,7 +6,7 @@
 //! to acknowledge each batch.
 
 use super::StreamId;
-use super::budget::TokenBucket;
+use super::budget::Budget;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
@@ -18,12 +18,12 @@ pub(super) struct PendingResets {
     waiting: VecDeque<StreamId>,
     /// The number of resets sent since the server last acknowledged a batch.
     batch_len: usize,
-    budget: TokenBucket,
+    budget: Budget,
 }
 
 impl PendingResets {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), batch_len: 0, budget: TokenBucket::for_own_resets(now) }
+    pub(super) fn new(_now: Instant) -> Self {
+        Self { waiting: VecDeque::new(), batch_len: 0, budget: Budget::for_own_resets() }
     }
 
     /// Queues the reset for a canceled request.

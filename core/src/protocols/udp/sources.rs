@@ -2,6 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::to_u64;
 use core::net::Ipv6Addr;
 
@@ -20,10 +21,6 @@ struct Source {
     reply_budget: TokenBucket,
 }
 
-/// A token bucket that holds one second, stored as the time at which it is full again (GCRA).
-#[derive(Default, Debug)]
-struct TokenBucket(Instant);
-
 impl SourceLimits {
     pub(super) fn new(reply_rate: usize) -> Self {
         Self { all: BTreeMap::new(), reply_rate: to_u64(reply_rate).max(1) }
@@ -32,7 +29,7 @@ impl SourceLimits {
     /// Adds a flow, unless its address starts too many.
     pub(super) fn try_add_flow(&mut self, now: Instant, address: IpAddr) -> bool {
         let source = self.all.entry(rate_limit_key(address)).or_default();
-        let is_allowed = source.new_flow_budget.take(now, NEW_FLOW_INTERVAL);
+        let is_allowed = try_charge(&mut source.new_flow_budget, now, NEW_FLOW_INTERVAL);
         source.flow_count += usize::from(is_allowed);
         is_allowed
     }
@@ -50,19 +47,19 @@ impl SourceLimits {
     /// Returns whether an address may receive `bytes` more now, and counts them if so.
     pub(super) fn try_charge_reply(&mut self, now: Instant, address: IpAddr, bytes: usize) -> bool {
         let cost = Duration::from_nanos(to_u64(bytes) * 1_000_000_000 / self.reply_rate);
-        self.all.get_mut(&rate_limit_key(address)).is_some_and(|it| it.reply_budget.take(now, cost))
+        let source = self.all.get_mut(&rate_limit_key(address));
+        source.is_some_and(|source| try_charge(&mut source.reply_budget, now, cost))
     }
 }
 
-impl TokenBucket {
-    /// Takes `cost` unless the bucket is empty. Going into debt lets any size pass at any rate.
-    fn take(&mut self, now: Instant, cost: Duration) -> bool {
-        let has_tokens = self.0.since(now) < Duration::from_secs(1);
-        if has_tokens {
-            self.0 = self.0.max(now) + cost;
-        }
-        has_tokens
+/// Takes `cost` from a bucket that holds one second, unless the bucket is empty. Going into debt lets
+/// any size pass at any rate.
+fn try_charge(bucket: &mut TokenBucket, now: Instant, cost: Duration) -> bool {
+    let has_tokens = !bucket.is_empty(now, Duration::from_secs(1));
+    if has_tokens {
+        bucket.take(now, cost);
     }
+    has_tokens
 }
 
 /// Returns the address, or its /64 for IPv6, in which a host can choose any address.

@@ -3,11 +3,12 @@
 use super::Request;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 
-/// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
+/// A token bucket for each recently active tenant.
 #[derive(Default, Debug)]
 pub(in crate::node) struct TenantRateLimiter {
-    full_at: BTreeMap<String, Instant>,
+    buckets: BTreeMap<String, TokenBucket>,
     next_sweep: Instant,
 }
 
@@ -17,15 +18,10 @@ impl TenantRateLimiter {
         let Some(name) = request.caller.tenant() else { return true };
         if self.next_sweep <= now {
             self.next_sweep = now + REFILL_TIME;
-            self.full_at.retain(|_, full| *full > now);
+            self.buckets.retain(|_, bucket| !bucket.is_full(now));
         }
-        let full = self.full_at.entry(name.into()).or_insert(now);
-        let next = now.max(*full) + if request.job().is_some() { QUERY_COST } else { OTHER_COST };
-        let is_allowed = next <= now + REFILL_TIME;
-        if is_allowed {
-            *full = next;
-        }
-        is_allowed
+        let cost = if request.job().is_some() { QUERY_COST } else { OTHER_COST };
+        self.buckets.entry(name.into()).or_default().try_take(now, cost, REFILL_TIME)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 
 /// The planned and running checks. Recent and older domains take turns, and so do the owners within
 /// each group (round robin), so that no backlog delays another tenant's new domain.
@@ -14,8 +15,7 @@ pub(super) struct Schedule {
     /// The running lookups by ID, with their timeouts.
     running: BTreeMap<u64, (Instant, Owner, Key)>,
     last_id: u64,
-    /// When the rate limit allows a full burst again (generic cell rate algorithm).
-    bucket_full_at: Instant,
+    rate_limit: TokenBucket,
     /// When the rate limit allows the next lookup.
     next_lookup_at: Instant,
 }
@@ -94,9 +94,9 @@ impl Schedule {
         let longer = (interval * 5 / 4).min(PENDING_INTERVAL_MAX).max(interval);
         let stretch = if interval < RECENT_INTERVAL_LIMIT { 1 } else { stretch };
         self.plan_check(&key, &owner, now + interval * stretch, longer);
-        self.bucket_full_at = self.bucket_full_at.max(now) + LOOKUP_SPACING;
+        self.rate_limit.take(now, LOOKUP_SPACING);
         self.next_lookup_at =
-            now + self.bucket_full_at.since(now).saturating_sub(LOOKUP_SPACING * (BURST - 1));
+            now + self.rate_limit.time_until(now, LOOKUP_SPACING, LOOKUP_SPACING * BURST);
         self.last_id += 1;
         self.running.insert(self.last_id, (now + TIMEOUT, owner, Arc::clone(&key)));
         Some((self.last_id, key))

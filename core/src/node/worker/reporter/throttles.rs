@@ -5,6 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 use crate::interface::host::Port;
 use crate::interface::log_event::LogEvent;
 
@@ -18,9 +19,9 @@ pub(super) struct RefusalLogThrottles {
     suspensions: Throttle,
     /// The start of the current one-second window, and the number of over-quota requests in it.
     over_quota_window: (Instant, u32),
-    /// When the allowance for logging malformed requests is full again, and how many were
-    /// suppressed since the last one that was logged.
-    malformed: (Instant, u64),
+    malformed: TokenBucket,
+    /// The number of malformed requests since the last one that was logged.
+    suppressed_malformed: u64,
 }
 
 impl RefusalLogThrottles {
@@ -85,16 +86,14 @@ impl RefusalLogThrottles {
     }
 
     /// Throttles logging of malformed requests to one per second, after a burst of
-    /// [`MALFORMED_BURST`] (generic cell rate algorithm). Returns the suppressed count if the
-    /// request should be logged.
+    /// [`MALFORMED_BURST`]. Returns the suppressed count if the request should be logged.
     pub(super) fn throttle_malformed(&mut self, now: Instant) -> Option<u64> {
-        let (full_at, suppressed) = &mut self.malformed;
-        if full_at.since(now) >= SECOND * MALFORMED_BURST {
-            *suppressed = suppressed.saturating_add(1);
+        if self.malformed.is_empty(now, SECOND * MALFORMED_BURST) {
+            self.suppressed_malformed = self.suppressed_malformed.saturating_add(1);
             return None;
         }
-        *full_at = now.max(*full_at) + SECOND;
-        Some(core::mem::take(suppressed))
+        self.malformed.take(now, SECOND);
+        Some(core::mem::take(&mut self.suppressed_malformed))
     }
 
     /// Drops the throttles of the rules that no longer exist.

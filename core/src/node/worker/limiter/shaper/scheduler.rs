@@ -1,14 +1,14 @@
 //! Divides each tenant's bandwidth in one direction among its calls and among the workers.
 //!
-//! Every worker has a copy of the tenant's token bucket, stored as the time at which it is full
-//! again (GCRA), and reports its usage to the others. A worker that finds the bucket empty
-//! schedules a *turn*, in which it serves its waiting calls round-robin. A turn may use one quantum
-//! even if other workers have emptied the bucket again, so no worker starves. The resulting debt
-//! delays the following turns.
+//! Every worker has a copy of the tenant's token bucket, and reports its usage to the others. A
+//! worker that finds the bucket empty schedules a *turn*, in which it serves its waiting calls
+//! round-robin. A turn may use one quantum even if other workers have emptied the bucket again, so
+//! no worker starves. The resulting debt delays the following turns.
 
 use super::Context;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::node::message::CallId;
 
@@ -28,7 +28,7 @@ pub(super) struct Scheduler {
 
 #[derive(Default, Debug)]
 struct Bucket {
-    full_at: Instant,
+    tokens: TokenBucket,
     unreported_usage: Duration,
     /// The waiting calls, by ticket.
     queue: BTreeMap<u64, CallId>,
@@ -64,7 +64,7 @@ impl Scheduler {
     ) -> bool {
         let Some(bucket) = self.buckets.get_mut(tenant) else { return false };
         let cost = refill_time(bytes, rate);
-        let fits = bucket.queue.is_empty() && bucket.full_at.max(now) + cost <= now + BURST;
+        let fits = bucket.queue.is_empty() && bucket.tokens.holds(now, cost, BURST);
         if fits && let Some(used) = bucket.charge(now, cost, self.quantum) {
             self.usage_to_report.push((tenant.into(), used));
         }
@@ -82,8 +82,7 @@ impl Scheduler {
 
     pub(super) fn on_report(&mut self, now: Instant, report: &[(Arc<str>, Duration)]) {
         for (tenant, used) in report {
-            let bucket = self.bucket(now, tenant);
-            bucket.full_at = bucket.full_at.max(now) + *used;
+            self.bucket(now, tenant).tokens.take(now, *used);
         }
     }
 
@@ -94,8 +93,8 @@ impl Scheduler {
         let bucket = self.bucket(cx.now, tenant);
         bucket.queue.insert(ticket, call);
         if !core::mem::replace(&mut bucket.is_scheduled, true) {
-            let full = bucket.full_at;
-            self.schedule(cx.now, tenant, full, cx.bandwidth_limit(tenant).unwrap_or(UNLIMITED));
+            let tokens = bucket.tokens;
+            self.schedule(cx.now, tenant, tokens, cx.bandwidth_limit(tenant).unwrap_or(UNLIMITED));
         }
         ticket
     }
@@ -126,9 +125,9 @@ impl Scheduler {
     pub(super) fn next_call(&mut self, now: Instant, turn: &mut SchedulingRound) -> Option<CallId> {
         let bucket = self.buckets.get_mut(&turn.tenant)?;
         bucket.is_scheduled = !bucket.queue.is_empty();
-        if bucket.is_scheduled && turn.guaranteed_calls == 0 && bucket.full_at >= now + BURST {
-            let full = bucket.full_at;
-            self.schedule(now, &turn.tenant, full, turn.rate);
+        if bucket.is_scheduled && turn.guaranteed_calls == 0 && bucket.tokens.is_empty(now, BURST) {
+            let tokens = bucket.tokens;
+            self.schedule(now, &turn.tenant, tokens, turn.rate);
             return None;
         }
         turn.guaranteed_calls = turn.guaranteed_calls.saturating_sub(1);
@@ -140,16 +139,16 @@ impl Scheduler {
     }
 
     /// Schedules a turn for when the bucket holds a quantum again.
-    fn schedule(&mut self, now: Instant, tenant: &Arc<str>, full: Instant, rate: u64) {
+    fn schedule(&mut self, now: Instant, tenant: &Arc<str>, tokens: TokenBucket, rate: u64) {
         // A turn transfers at least one byte, which exceeds a quantum at very low rates.
         let longest = WAIT_MAX.max(refill_time(2, rate) * self.workers);
-        let wait = (full + self.quantum).since(now + BURST).min(longest);
+        let wait = tokens.time_until(now, self.quantum, BURST).min(longest);
         self.rounds.insert((now + wait, Arc::clone(tenant)));
     }
 
     fn bucket(&mut self, now: Instant, tenant: &Arc<str>) -> &mut Bucket {
         if self.buckets.len() >= self.sweep_threshold {
-            self.buckets.retain(|_, bucket| bucket.is_scheduled || bucket.full_at > now);
+            self.buckets.retain(|_, bucket| bucket.is_scheduled || !bucket.tokens.is_full(now));
             self.sweep_threshold = self.buckets.len() * 2 + IDLE_BUCKETS;
         }
         self.buckets.entry(Arc::clone(tenant)).or_default()
@@ -159,7 +158,7 @@ impl Scheduler {
 impl Bucket {
     /// Returns the unreported usage once it amounts to half a quantum.
     fn charge(&mut self, now: Instant, cost: Duration, quantum: Duration) -> Option<Duration> {
-        self.full_at = self.full_at.max(now) + cost;
+        self.tokens.take(now, cost);
         self.unreported_usage += cost;
         (self.unreported_usage >= quantum / 2).then(|| core::mem::take(&mut self.unreported_usage))
     }
