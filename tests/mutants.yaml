@@ -1109,8 +1109,8 @@
   killed-by: { tests: [gossip::cluster, gossip::hostile] }
 - name: stalled-node-suspects-other-nodes
   file: core/src/cluster/gossip/machine.rs
-  find: late.filter(|late| *late >= STALL_THRESHOLD)
-  replace: late.filter(|late| *late >= STALL_THRESHOLD * 10_000)
+  find: STALL_DETECTOR.pause(now, due)
+  replace: STALL_DETECTOR.pause(now, due + Duration::from_secs(2_000))
   killed-by: { tests: [gossip::messages] }
 - name: dead-members-are-never-contacted-again
   file: core/src/cluster/gossip/join.rs

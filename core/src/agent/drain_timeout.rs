@@ -1,7 +1,8 @@
 //! Limits how long a stopping tunnel without calls waits for a silent node (`spec/outages.md`).
 
 use super::calls::CallId;
-use super::liveness::{STALL_TIMEOUT, SUSPEND_THRESHOLD};
+use super::liveness::STALL_TIMEOUT;
+use crate::basics::pause::PauseDetector;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
 use crate::protocols::tunnel;
@@ -56,9 +57,9 @@ impl DrainTimeout {
         let Some(due) = self.deadline.take_if(|due| *due <= now) else { return false };
         if !self.was_idle {
             self.start(now, tunnel);
-        } else if now.since(due) > SUSPEND_THRESHOLD {
+        } else if PauseDetector::FOR_PINGS.was_paused(now, due) {
             // This process was not running, so the response may be waiting in the socket.
-            self.deadline = Some(now + SUSPEND_THRESHOLD);
+            self.deadline = Some(PauseDetector::FOR_PINGS.extended_deadline(now));
         }
         self.deadline.is_none()
     }

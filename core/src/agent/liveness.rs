@@ -2,6 +2,7 @@
 
 use super::calls::CallId;
 use crate::basics::machine::Machine as _;
+use crate::basics::pause::PauseDetector;
 use crate::basics::time::Instant;
 use crate::protocols::{rpc, tunnel};
 use core::time::Duration;
@@ -82,8 +83,8 @@ impl Liveness {
                 tunnel.handle(now, tunnel::Input::Rpc(rpc::Input::Ping));
             }
             // This process was not running, so the response may be waiting in the socket.
-            Some((due, step)) if now.since(due) > SUSPEND_THRESHOLD => {
-                self.timer = Some((now + SUSPEND_THRESHOLD, step));
+            Some((due, step)) if PauseDetector::FOR_PINGS.was_paused(now, due) => {
+                self.timer = Some((PauseDetector::FOR_PINGS.extended_deadline(now), step));
             }
             Some((_, TimeoutAction::Report(change))) => {
                 (self.is_stalled, self.pending_change) = (true, Some(change));
@@ -119,5 +120,3 @@ const PROBE_DELAY: Duration = Duration::from_millis(1_500);
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The same limit after sleep or a route change.
 const NETWORK_CHANGE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The delay of a timer from which the process counts as having been suspended.
-pub(super) const SUSPEND_THRESHOLD: Duration = Duration::from_millis(250);

@@ -12,6 +12,7 @@ pub(crate) mod map_ext;
 pub(crate) mod memory;
 pub(crate) mod occupancy;
 pub mod outbox;
+pub(crate) mod pause;
 pub(crate) mod port;
 pub(crate) mod prelude;
 pub mod reason;

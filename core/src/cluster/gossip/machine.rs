@@ -13,6 +13,7 @@ use super::seal::Seal;
 use super::settings::{Settings, Timing};
 use super::wire::VERSION;
 use crate::basics::id::{InstanceId, QueryId};
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::throttle::Throttle;
@@ -437,8 +438,7 @@ impl Machine {
         if self.has_left() {
             return;
         }
-        let late = self.timers.deadline().map(|due| now.since(due));
-        if let Some(late) = late.filter(|late| *late >= STALL_THRESHOLD) {
+        if let Some(late) = self.timers.deadline().and_then(|due| STALL_DETECTOR.pause(now, due)) {
             self.handle_stall(late);
         }
         while let Some(key) = self.timers.pop(now).filter(|_| !self.has_left()) {
@@ -488,4 +488,4 @@ pub const CONSULT_MAX: usize = 1 << 20;
 pub const HEALTH_MAX: u32 = 8;
 /// If a timer fires at least this late, this node assumes that it was suspended or starved of CPU
 /// time.
-const STALL_THRESHOLD: Duration = Duration::from_millis(200);
+const STALL_DETECTOR: PauseDetector = PauseDetector::new(Duration::from_millis(200));

@@ -4,6 +4,7 @@ use super::frame::Kind;
 use super::hello::Settings;
 use super::machine::{ConnectionState, Machine};
 use crate::basics::id::StreamId;
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::stream_map::StreamMap;
@@ -91,8 +92,9 @@ impl<T: Copy> Machine<T> {
     pub(crate) fn has_timed_out(&self, now: Instant) -> bool {
         let Heartbeat { expires_at, next_ping, extended_after_suspend: extended, .. } =
             self.heartbeat;
-        let is_late = now.since(next_ping.min(expires_at)) > self.limits.heartbeat / 4;
-        self.state == ConnectionState::Open && now >= expires_at && (extended || !is_late)
+        let detector = PauseDetector::new(self.limits.heartbeat / 4);
+        let was_paused = detector.was_paused(now, next_ping.min(expires_at));
+        self.state == ConnectionState::Open && now >= expires_at && (extended || !was_paused)
     }
 
     /// Moves the heartbeat deadline for the sessions. All other calls fail, and new calls are

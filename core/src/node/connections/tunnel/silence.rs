@@ -5,6 +5,7 @@
 //! any byte as a sign of life. Its verdict only steers new calls. It closes nothing and refuses
 //! nothing, so a wrong verdict on a congested connection fails no call.
 
+use crate::basics::pause::PauseDetector;
 use crate::basics::time::Instant;
 use core::time::Duration;
 
@@ -110,8 +111,9 @@ impl SilenceDetector {
         match self.state {
             State::Listening { ping_at } if ping_at <= now => Some(self.start_probe(now)),
             // This process was not running, so the response may be waiting in the socket.
-            State::Probing { deadline } if now.since(deadline) > SUSPEND_THRESHOLD => {
-                self.state = State::Probing { deadline: now + SUSPEND_THRESHOLD };
+            State::Probing { deadline } if PauseDetector::FOR_PINGS.was_paused(now, deadline) => {
+                self.state =
+                    State::Probing { deadline: PauseDetector::FOR_PINGS.extended_deadline(now) };
                 None
             }
             State::Probing { deadline } if deadline <= now => {
@@ -175,5 +177,3 @@ const PINGS_PER_CALL: u8 = 4;
 const PINGS_MAX: u8 = 20;
 /// Limits how often the calls on an endpoint's only tunnel cause a lookup of the routes.
 const ALTERNATIVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The delay of a timer from which the process counts as having been suspended.
-const SUSPEND_THRESHOLD: Duration = Duration::from_millis(250);
