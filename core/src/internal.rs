@@ -236,7 +236,7 @@ pub mod revocations {
 /// Replicated records.
 pub mod records {
     pub use crate::cluster::records::{
-        Action, Input, KEY_MAX, Kind, Machine, NEVER_EXPIRES, Options, PULLS_MAX, Page, Push,
-        Record, Request, Summary, VALUE_MAX, WriteError, WriteLockRequest,
+        Action, ActorRole, Input, KEY_MAX, Kind, Machine, NEVER_EXPIRES, Options, PULLS_MAX, Page,
+        Push, Record, Request, Summary, VALUE_MAX, WriteError, WriteLockRequest,
     };
 }

@@ -13,8 +13,8 @@ fn kept<'a>(entries: impl Iterator<Item = (usize, (&'a str, String))>) -> Vec<us
     options.max_bytes_per_kind = 256 << 10;
     let mut records = Machine::new(options);
     for (position, (role, tenant)) in entries {
-        let value =
-            serde_json::to_vec(&AuditEntry { role: role.into(), ..AuditEntry::default() }).unwrap();
+        let role = serde_json::from_value(role.into()).unwrap();
+        let value = serde_json::to_vec(&AuditEntry { role, ..AuditEntry::default() }).unwrap();
         let key = format!("{position:04}/{tenant}");
         records.put(Kind::AUDIT, key.as_bytes(), &value, UnixTime::from_unix(0)).unwrap();
     }

@@ -2,6 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::cluster::management::{Creator, Scope, TenantLimits};
+use crate::cluster::records::ActorRole;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -120,7 +121,7 @@ pub struct Port {
 pub struct AuditEntry {
     pub time: u64,
     pub node: String,
-    pub role: String,
+    pub role: ActorRole,
     pub actor: String,
     pub token_id: String,
     pub action: String,

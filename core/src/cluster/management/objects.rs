@@ -3,6 +3,7 @@
 use super::Object;
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
+use crate::cluster::records::ActorRole;
 use crate::cluster::records::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -69,8 +70,8 @@ pub struct Credential {
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Creator {
-    /// `operator` or `tenant`.
-    pub role: String,
+    /// Whether the caller was an operator or a tenant.
+    pub role: ActorRole,
     /// The subject of the caller's token.
     pub actor: String,
     /// The ID of the caller's token.

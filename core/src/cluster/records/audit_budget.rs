@@ -1,8 +1,10 @@
 //! Decides which entries leave the audit log when it is full (`spec/management.md`).
 
+use super::ActorRole;
 use super::record::{Kind, Record};
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
+use serde::Deserialize;
 
 /// Separate budgets for the changes that operators have made, and those that tenants have made.
 #[derive(Default, Debug)]
@@ -20,13 +22,19 @@ pub(super) struct Budget {
     total: usize,
 }
 
+/// The field of an entry that selects its budget.
+#[derive(Deserialize)]
+struct Author {
+    role: ActorRole,
+}
+
 impl AuditBudgets {
     /// Returns the budget of a record, if it is an entry of the audit log.
     pub(super) fn budget_for(&mut self, record: &Record) -> Option<&mut Budget> {
         let is_entry = record.kind == Kind::AUDIT && record.expires.as_unix() == 0;
         let json = record.value.as_ref().filter(|_| is_entry)?;
-        // JSON escapes the quotes within a string, so no other field can contain this text.
-        let is_by_tenant = memchr::memmem::find(json, br#""role":"tenant""#).is_some();
+        let author = serde_json::from_slice::<Author>(json);
+        let is_by_tenant = author.is_ok_and(|author| author.role == ActorRole::Tenant);
         Some(if is_by_tenant { &mut self.tenants } else { &mut self.operators })
     }
 }

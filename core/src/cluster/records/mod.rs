@@ -8,6 +8,7 @@
 //! Storage follows the same numbering: the [`Machine`] hands out a [`RecordBatch`] of the changes that
 //! follow the last stored sequence number.
 
+mod actor_role;
 mod audit_budget;
 mod machine;
 mod pulls;
@@ -16,6 +17,7 @@ mod set;
 mod storage;
 mod wire;
 
+pub use actor_role::ActorRole;
 pub use machine::{Action, Input, Machine, Options, WriteError};
 pub use pulls::PULLS_MAX;
 pub use record::{KEY_MAX, Kind, NEVER_EXPIRES, Record, VALUE_MAX};

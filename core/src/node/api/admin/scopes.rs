@@ -3,6 +3,7 @@
 use super::{Caller, Operation};
 use crate::access::auth::principal::Role;
 use crate::cluster::api::Identity;
+use crate::cluster::records::ActorRole;
 use crate::routing::PLAIN_SUFFIX;
 
 /// The methods and patterns of the routes that tenants may use. All others are denied.
@@ -69,6 +70,11 @@ impl Caller {
         } else {
             Err("a credential covers only its own tenant")
         }
+    }
+
+    /// Returns the role under which the caller's changes are recorded.
+    pub(in crate::node) fn role(&self) -> ActorRole {
+        if self.tenant().is_some() { ActorRole::Tenant } else { ActorRole::Operator }
     }
 
     /// Returns the response to `/whoami`.

@@ -4,6 +4,7 @@ use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::AuditEntry;
+use crate::cluster::records::ActorRole;
 use crate::cluster::records::{self, Kind, Record};
 
 /// Lists the recent changes, newest first.
@@ -47,7 +48,7 @@ fn position_of(record: &Record) -> Option<u64> {
 /// Hides from a tenant the changes of an earlier tenant with its name, and the operators' names.
 fn redact_for_caller(tx: &Transaction<'_>, mut change: AuditEntry) -> Option<AuditEntry> {
     let Some(name) = tx.caller_tenant() else { return Some(change) };
-    if change.role != "tenant" {
+    if change.role != ActorRole::Tenant {
         (change.actor, change.token_id) = Default::default();
     }
     let epoch = core::mem::take(&mut change.epoch);

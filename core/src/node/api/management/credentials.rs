@@ -12,6 +12,7 @@ use crate::cluster::api::management as api;
 use crate::cluster::management::{
     Creator, Credential, Entry, Object as _, Scope, credential_prefix, grants, token,
 };
+use crate::cluster::records::ActorRole;
 use crate::cluster::records::{Kind, NEVER_EXPIRES};
 use crate::interface::host::Port;
 use serde_json::json;
@@ -265,7 +266,7 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     let endpoints = endpoints.map_err(|why| Error::invalid("endpoints", why))?;
     let scope = if scope == Scope::Read { Scope::Connect } else { scope };
     let created_by = tx.request.caller.principal().map(|holder| Creator {
-        role: tx.caller_tenant().map_or("operator", |_| "tenant").into(),
+        role: tx.request.caller.role(),
         actor: holder.grant.name.clone(),
         token_id: holder.grant.id.iter().map(|id| id.without_issuer().text()).collect(),
     });
@@ -345,7 +346,7 @@ fn to_api(
     let scope = credential.effective_scope();
     let Credential { endpoints, plain_names, expires, description, issued, mut created_by, .. } =
         credential;
-    if let Some(creator) = created_by.as_mut().filter(|it| it.role != "tenant")
+    if let Some(creator) = created_by.as_mut().filter(|it| it.role != ActorRole::Tenant)
         && tx.caller_tenant().is_some()
     {
         (creator.actor, creator.token_id) = Default::default();

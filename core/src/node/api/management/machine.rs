@@ -202,13 +202,14 @@ impl Management {
         records: &mut records::Machine,
     ) -> Option<Record> {
         (change.time, change.node) = (request.received_at, config.node_id.clone());
-        change.role = request.caller.tenant().map_or("operator", |_| "tenant").into();
+        change.role = request.caller.role();
         if let Some(grant) = request.caller.principal().map(|it| &it.grant) {
             change.actor.clone_from(&grant.name);
             change.token_id.extend(grant.id.as_ref().map(|id| id.without_issuer().text()));
         }
         let record = audit::append(records, self.writer_id, &change);
         let AuditEntry { role, actor, token_id, action, object, fields, .. } = change;
+        let role = role.name().into();
         let event = Event::Changed { role, actor, token_id, action, object, fields };
         self.actions.push_back(Action::Event(event));
         record

@@ -9,6 +9,7 @@ use crate::cluster::api::management::Warnings;
 use crate::cluster::management::{
     ActiveCredential, Credential, Entry, Registry, Scope, credential_prefix, grants,
 };
+use crate::cluster::records::ActorRole;
 use crate::cluster::records::{self, Kind, Record};
 use crate::routing::PlainNames as _;
 
@@ -80,11 +81,12 @@ pub(super) fn before_credential_deletion(tx: &Transaction<'_>, key: &str, output
     let parent =
         registry.credentials.get(key).filter(|credential| credential.scope == Scope::Manage);
     let Some(parent) = parent else { return };
-    let is_root = parent.created_by.as_ref().is_none_or(|creator| creator.role != "tenant");
+    let is_root =
+        parent.created_by.as_ref().is_none_or(|creator| creator.role != ActorRole::Tenant);
     // The inherited issue time also identifies the descendants of a child that was deleted.
     let is_descendant = |credential: &ActiveCredential| {
         credential.created_by.as_ref().is_some_and(|creator| {
-            creator.role == "tenant"
+            creator.role == ActorRole::Tenant
                 && (creator.token_id == id || is_root && credential.issued == parent.issued)
         })
     };

@@ -42,7 +42,7 @@ impl Row for AuditEntry {
     fn cells(&self) -> Vec<String> {
         vec![
             format_time(self.time),
-            format!("{} {}", self.role, self.actor).trim_end().into(),
+            format!("{} {}", self.role.name(), self.actor).trim_end().into(),
             self.action.clone(),
             self.object.clone(),
             self.fields.join(", "),

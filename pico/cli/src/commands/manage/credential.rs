@@ -153,7 +153,7 @@ impl Row for Credential {
             Scope::Manage => "manage",
         };
         let mark = if self.state == "expired" { " (expired)" } else { "" };
-        let creator = self.created_by.as_ref().map(|it| match &*it.role {
+        let creator = self.created_by.as_ref().map(|it| match it.role.name() {
             "tenant" => format!("credential {}", it.token_id),
             role => format!("{role} {}", it.actor).trim_end().into(),
         });
