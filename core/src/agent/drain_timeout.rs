@@ -57,9 +57,9 @@ impl DrainTimeout {
         let Some(due) = self.deadline.take_if(|due| *due <= now) else { return false };
         if !self.was_idle {
             self.start(now, tunnel);
-        } else if PauseDetector::FOR_PINGS.was_paused(now, due) {
+        } else if PauseDetector::FOR_RESPONSES.was_paused(now, due) {
             // This process was not running, so the response may be waiting in the socket.
-            self.deadline = Some(PauseDetector::FOR_PINGS.extended_deadline(now));
+            self.deadline = Some(PauseDetector::FOR_RESPONSES.extended_deadline(now));
         }
         self.deadline.is_none()
     }

@@ -83,8 +83,8 @@ impl Liveness {
                 tunnel.handle(now, tunnel::Input::Rpc(rpc::Input::Ping));
             }
             // This process was not running, so the response may be waiting in the socket.
-            Some((due, step)) if PauseDetector::FOR_PINGS.was_paused(now, due) => {
-                self.timer = Some((PauseDetector::FOR_PINGS.extended_deadline(now), step));
+            Some((due, step)) if PauseDetector::FOR_RESPONSES.was_paused(now, due) => {
+                self.timer = Some((PauseDetector::FOR_RESPONSES.extended_deadline(now), step));
             }
             Some((_, TimeoutAction::Report(change))) => {
                 (self.is_stalled, self.pending_change) = (true, Some(change));

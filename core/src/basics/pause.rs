@@ -14,8 +14,8 @@ pub(crate) struct PauseDetector {
 }
 
 impl PauseDetector {
-    /// The detector for the timeout of a ping, or of any other wait for a few round trips.
-    pub(crate) const FOR_PINGS: Self = Self::new(Duration::from_millis(250));
+    /// The detector for the timeout of a peer's response, such as that to a ping.
+    pub(crate) const FOR_RESPONSES: Self = Self::new(Duration::from_millis(250));
 
     /// Creates a detector for which a timer that is at least `threshold` late indicates a pause.
     pub(crate) const fn new(threshold: Duration) -> Self {

@@ -2,6 +2,7 @@
 //! something not happening.
 
 use super::io::Io;
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
@@ -47,11 +48,10 @@ impl Diagnostics {
     /// excludes the pause from the watched durations. Returns whether there was a pause. Call this
     /// before the clock advances to `now`.
     pub(super) fn detect_pause(&mut self, io: &mut Io, now: Instant, due: Instant) -> bool {
-        let inactive = now.since(io.now());
-        let duration = now.since(due).min(inactive);
-        if duration < SILENCE {
+        let Some(duration) = PauseDetector::new(SILENCE).pause(now, due.max(io.now())) else {
             return false;
-        }
+        };
+        let inactive = now.since(io.now());
         io.emit(Event::ProcessPaused { duration });
         self.lagging_since = self.lagging_since.map(|since| since + inactive);
         true

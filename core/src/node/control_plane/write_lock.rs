@@ -6,6 +6,7 @@
 //! runs only on the node that received it, and no role has to move when nodes join or leave.
 
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint;
@@ -119,7 +120,8 @@ impl WriteLock {
 
     pub(super) fn poll(&mut self, now: Instant, members: &Members) -> Option<Action> {
         // If this process was suspended, the others have stopped waiting and may have made changes.
-        if let Some(round) = self.round.take_if(|round| now >= round.deadline + SUSPENSION_MIN) {
+        let detector = PauseDetector::FOR_RESPONSES;
+        if let Some(round) = self.round.take_if(|round| detector.was_paused(now, round.deadline)) {
             for change in round.changes.into_iter().filter(|change| change.deadline > now) {
                 self.enqueue(now, change);
             }
@@ -187,8 +189,6 @@ impl WriteLock {
 
 /// How long a change waits for the other nodes. With the push, it fits into a request's 6 s.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The delay in handling a timeout from which the process counts as having been suspended.
-const SUSPENSION_MIN: Duration = Duration::from_millis(250);
 /// The maximum number of held requests. Each node has only one in flight.
 const DEFERRED_MAX: usize = 8_192;
 

@@ -111,9 +111,12 @@ impl SilenceDetector {
         match self.state {
             State::Listening { ping_at } if ping_at <= now => Some(self.start_probe(now)),
             // This process was not running, so the response may be waiting in the socket.
-            State::Probing { deadline } if PauseDetector::FOR_PINGS.was_paused(now, deadline) => {
-                self.state =
-                    State::Probing { deadline: PauseDetector::FOR_PINGS.extended_deadline(now) };
+            State::Probing { deadline }
+                if PauseDetector::FOR_RESPONSES.was_paused(now, deadline) =>
+            {
+                self.state = State::Probing {
+                    deadline: PauseDetector::FOR_RESPONSES.extended_deadline(now),
+                };
                 None
             }
             State::Probing { deadline } if deadline <= now => {

@@ -5,6 +5,7 @@
 //! that would succeed a moment later. A node without peers expects no gossip, so it fails such
 //! calls immediately, unless it has just restarted and expects the endpoint's agent back.
 
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::node::control_plane::restart::ExpectedEndpoints;
@@ -135,7 +136,7 @@ impl PendingCalls {
     /// Removes expired state, and detects whether the process was suspended. A suspension is
     /// assumed if `now` is long after the timer's deadline, `due`.
     pub(super) fn tick(&mut self, now: Instant, due: Option<Instant>) {
-        if due.is_some_and(|due| now > due + SUSPEND_THRESHOLD) {
+        if due.is_some_and(|due| PauseDetector::new(SUSPEND_THRESHOLD).was_paused(now, due)) {
             self.routes_stale_until = Some(now + CATCH_UP_PERIOD);
         }
         self.routes_stale_until = self.routes_stale_until.filter(|until| *until > now);
