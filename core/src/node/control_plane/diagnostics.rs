@@ -27,7 +27,7 @@ pub(super) struct Diagnostics {
 
 impl Diagnostics {
     pub(super) fn new(config: &NodeConfig) -> Self {
-        let level = format!("{:?}", config.security_level);
+        let level = config.security_level.digest().into();
         Self { config_digests: [("security-level".into(), Some(level))].into(), ..Self::default() }
     }
 

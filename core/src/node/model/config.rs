@@ -403,6 +403,16 @@ pub enum SecurityLevel {
     Two,
 }
 
+impl SecurityLevel {
+    /// Returns the value by which nodes compare their levels. Released nodes send these texts.
+    pub(in crate::node) const fn digest(self) -> &'static str {
+        match self {
+            Self::One => "One",
+            Self::Two => "Two",
+        }
+    }
+}
+
 /// Rebalancing settings: when and how fast a node with more than its share of the cluster's
 /// upstreams asks agents to move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
