@@ -1385,8 +1385,8 @@
   killed-by: { tests: [server::tcp] }
 - name: exit-of-an-agent-cuts-complete-output
   file: core/src/proxy/call/mod.rs
-  find: has_ended && tcp::is_callee_disconnect
-  replace: has_ended && !tcp::is_callee_disconnect
+  find: has_ended && reset.reason.ends_as(Ending::CalleeGone)
+  replace: has_ended && !reset.reason.ends_as(Ending::CalleeGone)
   killed-by: { tests: [server::tcp] }
 - name: departed-tcp-peer-is-never-reported
   file: pico/io/src/driver/sockets.rs
@@ -2481,8 +2481,8 @@
   killed-by: { tests: [server::tcp] }
 - name: udp-session-ends-with-its-call
   file: core/src/agent/services/udp.rs
-  find: "if is_final || session.client.is_none()"
-  replace: "if is_final || session.client.is_some()"
+  find: "if reset.reason.ends_as(Ending::SessionOver) || session.client.is_none()"
+  replace: "if reset.reason.ends_as(Ending::SessionOver) || session.client.is_some()"
   killed-by: { simulator: run --scenario udp }
 - name: udp-session-ignores-the-destination
   file: core/src/protocols/udp/client_key.rs

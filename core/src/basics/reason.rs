@@ -1,5 +1,10 @@
 //! Error reasons, and the HTTP, WebSocket, RPC and gRPC codes that report them.
 
+mod cause;
+
+pub(crate) use cause::Blame;
+
+use cause::Cause;
 use thiserror::Error;
 
 /// The reason why a request, call, tunnel or connection failed, was rejected or was closed.
@@ -265,57 +270,7 @@ impl Reason {
 
     /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
     pub const fn codes(self) -> Codes {
-        let (code, status, close, rpc) = match self {
-            Self::Closed => ("closed", 502, 1000, 0),
-            Self::Internal => ("internal", 500, 1011, 1),
-            Self::Canceled => ("canceled", 499, 1001, 2),
-            Self::ConnectionLost => ("connection_lost", 502, 1011, 3),
-            Self::BadRequest => ("bad_request", 400, 1002, 4),
-            Self::BadFraming => ("bad_framing", 400, 1002, 5),
-            Self::MissingEndpoint => ("missing_endpoint", 400, 1008, 6),
-            Self::InvalidEndpoint => ("invalid_endpoint", 400, 1008, 7),
-            Self::BadResponse => ("bad_response", 502, 1011, 8),
-            Self::BadFrame => ("bad_frame", 502, 1002, 9),
-            Self::BadText => ("bad_text", 502, 1007, 10),
-            Self::NotFound => ("not_found", 404, 1008, 11),
-            Self::MethodNotAllowed => ("method_not_allowed", 405, 1008, 12),
-            Self::UpgradeRequired => ("upgrade_required", 426, 1008, 13),
-            Self::NotImplemented => ("not_implemented", 501, 1008, 14),
-            Self::Unauthenticated => ("unauthenticated", 401, 1008, 15),
-            Self::Forbidden => ("forbidden", 403, 1008, 16),
-            Self::ProtocolError => ("protocol_error", 502, 1002, 17),
-            Self::FlowControl => ("flow_control", 502, 1008, 18),
-            Self::UnsupportedData => ("unsupported_data", 502, 1003, 19),
-            Self::VersionMismatch => ("version_mismatch", 505, 1002, 20),
-            Self::HeadTooLarge => ("head_too_large", 431, 1009, 21),
-            Self::HeadTimeout => ("head_timeout", 408, 1008, 22),
-            Self::BodyTimeout => ("body_timeout", 408, 1008, 23),
-            Self::UpstreamTimeout => ("upstream_timeout", 504, 1008, 24),
-            Self::WriteTimeout => ("write_timeout", 504, 1008, 25),
-            Self::HeartbeatTimeout => ("heartbeat_timeout", 504, 1008, 26),
-            Self::IdleTimeout => ("idle_timeout", 408, 1000, 27),
-            Self::MessageTooBig => ("message_too_big", 502, 1009, 28),
-            Self::StreamLimit => ("stream_limit", 503, 1013, 29),
-            Self::Overloaded => ("overloaded", 503, 1013, 30),
-            Self::NoUpstream => ("no_upstream", 502, 1011, 31),
-            Self::UpstreamLost => ("upstream_lost", 502, 1011, 32),
-            Self::ServiceUnreachable => ("service_unreachable", 502, 1011, 33),
-            Self::VerifierUnavailable => ("verifier_unavailable", 503, 1013, 34),
-            Self::Draining => ("draining", 503, 1001, 35),
-            Self::NotMine => ("not_mine", 502, 1011, 36),
-            Self::InvalidQuery => ("invalid_query", 400, 1008, 37),
-            Self::UnknownNode => ("unknown_node", 404, 1008, 38),
-            Self::NodeUnreachable => ("node_unreachable", 502, 1011, 39),
-            Self::NodeTimeout => ("node_timeout", 504, 1011, 40),
-            Self::TargetTooLong => ("target_too_long", 414, 1009, 41),
-            Self::LoopDetected => ("loop_detected", 508, 1008, 42),
-            Self::QuotaExceeded => ("quota_exceeded", 429, 1013, 43),
-            Self::Paused => ("paused", 503, 1013, 44),
-            Self::Misdirected => ("misdirected", 421, 1008, 45),
-            Self::ServiceReset => ("service_reset", 502, 1014, 46),
-            Self::RouteUnreachable => ("route_unreachable", 502, 1011, 47),
-        };
-        Codes { code, status, close, rpc }
+        row(self).codes
     }
 
     /// Returns the reason for an RPC code. An unknown code, which a newer peer may send, maps to
@@ -324,4 +279,155 @@ impl Reason {
         let known = usize::try_from(code).ok().and_then(|at| Self::ALL.get(at));
         known.copied().unwrap_or(Self::Internal)
     }
+
+    /// Returns how a node treats an attempt that has failed for this reason.
+    pub(crate) const fn retry(self) -> Retry {
+        row(self).retry
+    }
+
+    /// Returns who is at fault, and what operators and visitors can do.
+    pub(crate) const fn cause(self) -> Cause {
+        row(self).cause
+    }
+
+    /// Returns whether `ending` describes a call or tunnel that ends for this reason.
+    pub(crate) fn ends_as(self, ending: Ending) -> bool {
+        row(self).endings.contains(&ending)
+    }
+
+    /// Returns whether a peer's credentials or permissions were insufficient.
+    #[doc(hidden)]
+    pub const fn is_denial(self) -> bool {
+        matches!(self.cause().blame, Blame::Denied)
+    }
+
+    /// Returns whether a peer has stopped responding, although its connection was open.
+    #[doc(hidden)]
+    pub const fn is_silence(self) -> bool {
+        matches!(self.retry(), Retry::Silent)
+    }
+}
+
+/// What a failed attempt shows about its target. The class determines where a retry goes, and
+/// which error the client receives if there is none (`proxy/call/retry.rs`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Retry {
+    /// The tunnel or link broke.
+    Lost,
+    /// The tunnel or link stopped responding.
+    Silent,
+    /// The route was outdated.
+    Stale,
+    /// The target is shutting down. Like `Stale`, but the client receives the reason.
+    Leaving,
+    /// The agent cannot reach its service, so other calls avoid the target too.
+    ServiceDown,
+    /// The agent cannot reach the service for this request, so only this call avoids the target.
+    RouteDown,
+    /// The agent takes no calls for now, so other calls avoid the target too.
+    Unavailable,
+    /// The tunnel has no capacity, so other calls avoid it too. The client receives `overloaded`.
+    Full,
+    /// The target has no capacity for this call. The client receives the reason.
+    Busy,
+    /// The service failed, which counts toward its ejection. The client receives the reason.
+    Failed,
+    /// The request is not acceptable. The client receives the reason.
+    Rejected,
+    /// The reason shows nothing about the target, and is of no use to the client.
+    Opaque,
+}
+
+/// A way in which the end of an established call or tunnel is not just a failure. Without any, the
+/// buffered data is discarded, and a resumable connection or UDP session continues on a new call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    /// The tunnel was closed on purpose, and does not count as lost.
+    Orderly,
+    /// The client or the service reset its own connection. The data before the reset is delivered,
+    /// and the connection is not resumed.
+    PeerReset,
+    /// Only the callee has gone, so output that had already ended is still delivered. Other resets,
+    /// such as a revocation, discard that output.
+    CalleeGone,
+    /// A tunnel, a link or an eviction ended the call, which does not count against the service.
+    Transit,
+    /// The ordinary end of a UDP flow.
+    FlowEnd,
+    /// The agent closes the UDP session instead of keeping it for another call.
+    SessionOver,
+}
+
+/// Everything that depends on a [`Reason`], except its message.
+struct Row {
+    codes: Codes,
+    retry: Retry,
+    cause: Cause,
+    endings: &'static [Ending],
+}
+
+/// The table of all reasons, in the order of their RPC codes.
+#[rustfmt::skip]
+#[expect(clippy::enum_glob_use, clippy::wildcard_imports, reason = "keeps the rows short")]
+const fn row(reason: Reason) -> Row {
+    use {Ending::*, Reason::*, Retry::*, cause::*};
+    let (code, status, close, rpc, retry, cause, endings): (_, _, _, _, _, _, &[_]) = match reason {
+        Closed => ("closed", 502, 1000, 0, Opaque, CLIENT_LEFT, &[Orderly, CalleeGone]),
+        Internal => ("internal", 500, 1011, 1, Opaque, BUG, &[]),
+        Canceled => ("canceled", 499, 1001, 2, Opaque, CLIENT_LEFT, &[PeerReset, FlowEnd]),
+        ConnectionLost => ("connection_lost", 502, 1011, 3, Lost, CLIENT_LEFT, &[CalleeGone]),
+        BadRequest => ("bad_request", 400, 1002, 4, Opaque, BAD_INPUT, &[]),
+        BadFraming => ("bad_framing", 400, 1002, 5, Opaque, BAD_INPUT, &[]),
+        MissingEndpoint => ("missing_endpoint", 400, 1008, 6, Opaque, WRONG_HOST, &[]),
+        InvalidEndpoint => ("invalid_endpoint", 400, 1008, 7, Opaque, WRONG_HOST, &[]),
+        BadResponse => ("bad_response", 502, 1011, 8, Failed, BAD_SERVICE, &[]),
+        BadFrame => ("bad_frame", 502, 1002, 9, Opaque, BAD_INPUT, &[]),
+        BadText => ("bad_text", 502, 1007, 10, Opaque, BAD_INPUT, &[]),
+        NotFound => ("not_found", 404, 1008, 11, Opaque, WRONG_PATH, &[]),
+        MethodNotAllowed => ("method_not_allowed", 405, 1008, 12, Opaque, WRONG_METHOD, &[]),
+        UpgradeRequired => ("upgrade_required", 426, 1008, 13, Opaque, BAD_INPUT, &[]),
+        NotImplemented => ("not_implemented", 501, 1008, 14, Rejected, BAD_INPUT, &[]),
+        Unauthenticated => ("unauthenticated", 401, 1008, 15, Opaque, NO_CREDENTIALS, &[]),
+        Forbidden => ("forbidden", 403, 1008, 16, Rejected, NO_ACCESS, &[SessionOver]),
+        ProtocolError => ("protocol_error", 502, 1002, 17, Opaque, BAD_INPUT, &[]),
+        FlowControl => ("flow_control", 502, 1008, 18, Opaque, BAD_INPUT, &[]),
+        UnsupportedData => ("unsupported_data", 502, 1003, 19, Opaque, BAD_INPUT, &[]),
+        VersionMismatch => ("version_mismatch", 505, 1002, 20, Opaque, BAD_INPUT, &[]),
+        HeadTooLarge => ("head_too_large", 431, 1009, 21, Rejected, BAD_INPUT, &[]),
+        HeadTimeout => ("head_timeout", 408, 1008, 22, Opaque, SLOW_CLIENT, &[]),
+        BodyTimeout => ("body_timeout", 408, 1008, 23, Opaque, SLOW_CLIENT, &[]),
+        UpstreamTimeout => ("upstream_timeout", 504, 1008, 24, Failed, SLOW_SERVICE, &[]),
+        WriteTimeout => ("write_timeout", 504, 1008, 25, Silent, SLOW_CLIENT, &[]),
+        HeartbeatTimeout =>
+            ("heartbeat_timeout", 504, 1008, 26, Silent, SLOW_CLIENT, &[CalleeGone, Transit]),
+        IdleTimeout =>
+            ("idle_timeout", 408, 1000, 27, Opaque, SLOW_CLIENT, &[Transit, FlowEnd, SessionOver]),
+        MessageTooBig => ("message_too_big", 502, 1009, 28, Opaque, BAD_INPUT, &[]),
+        StreamLimit => ("stream_limit", 503, 1013, 29, Full, BAD_INPUT, &[]),
+        Overloaded => ("overloaded", 503, 1013, 30, Busy, OVERLOAD, &[]),
+        NoUpstream => ("no_upstream", 502, 1011, 31, Opaque, NO_AGENT, &[]),
+        UpstreamLost => ("upstream_lost", 502, 1011, 32, Lost, AGENT_LOST, &[CalleeGone, Transit]),
+        ServiceUnreachable =>
+            ("service_unreachable", 502, 1011, 33, ServiceDown, SERVICE_DOWN, &[]),
+        VerifierUnavailable => ("verifier_unavailable", 503, 1013, 34, Opaque, NO_KEYS, &[]),
+        Draining =>
+            ("draining", 503, 1001, 35, Leaving, RESTART, &[Orderly, CalleeGone, Transit, FlowEnd]),
+        NotMine => ("not_mine", 502, 1011, 36, Stale, BAD_INPUT, &[]),
+        InvalidQuery => ("invalid_query", 400, 1008, 37, Opaque, BAD_INPUT, &[]),
+        UnknownNode => ("unknown_node", 404, 1008, 38, Opaque, BAD_INPUT, &[]),
+        NodeUnreachable => ("node_unreachable", 502, 1011, 39, Opaque, BAD_INPUT, &[]),
+        NodeTimeout => ("node_timeout", 504, 1011, 40, Opaque, BAD_INPUT, &[]),
+        TargetTooLong => ("target_too_long", 414, 1009, 41, Opaque, BAD_INPUT, &[]),
+        LoopDetected => ("loop_detected", 508, 1008, 42, Opaque, LOOP, &[]),
+        QuotaExceeded => ("quota_exceeded", 429, 1013, 43, Opaque, QUOTA, &[]),
+        Paused => ("paused", 503, 1013, 44, Unavailable, PAUSE, &[]),
+        Misdirected => ("misdirected", 421, 1008, 45, Opaque, BAD_INPUT, &[]),
+        ServiceReset =>
+            ("service_reset", 502, 1014, 46, Opaque, BAD_INPUT, &[PeerReset, CalleeGone]),
+        RouteUnreachable => ("route_unreachable", 502, 1011, 47, RouteDown, BAD_INPUT, &[]),
+    };
+    #[expect(clippy::as_conversions, reason = "`usize::from` is not const")]
+    let index = rpc as usize;
+    debug_assert!(index < Reason::ALL.len(), "`Reason::ALL` lacks this reason");
+    Row { codes: Codes { code, status, close, rpc }, retry, cause, endings }
 }

@@ -1,7 +1,8 @@
-//! Checks that `spec/errors.md` matches [`Reason`].
+//! Checks that `spec/errors.md`, `openapi.json` and the Go client match [`Reason`].
 
 use pico_core::Reason;
 use pico_sim::table;
+use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
 /// A row of the error table: error code, HTTP status, WebSocket close code and RPC code.
@@ -93,4 +94,48 @@ fn error_messages_are_one_line_and_start_in_lowercase() {
         let first = sentence.chars().next().expect("not empty");
         assert!(!first.is_uppercase(), "{reason:?}: messages begin in lower case: {sentence}");
     }
+}
+
+#[test]
+fn go_client_has_the_same_codes() {
+    let source = table::page("../go/internal/reason/reason.go");
+    let entries = source.split("{\"").skip(1).filter_map(|rest| rest.split_once('}'));
+    let written: Vec<_> = entries.map(|(entry, _)| entry.replace('"', "")).collect();
+    let coded = Reason::ALL.map(Reason::codes).map(|row| format!("{}, {}", row.code, row.close));
+    assert_eq!(written, coded);
+
+    let constants: Vec<_> =
+        source.lines().filter_map(|line| line.split_once(" Reason = ")).collect();
+    assert!(!constants.is_empty());
+    for (name, rpc) in constants {
+        let reason = Reason::from_rpc(rpc.parse().expect("an RPC code is a number"));
+        assert_eq!(name.trim(), format!("{reason:?}"));
+    }
+}
+
+#[test]
+fn openapi_lists_error_codes_under_their_status() {
+    let mut known: BTreeSet<_> =
+        coded().into_iter().map(|row| (row.1.to_string(), row.0)).collect();
+    // The admin API has further codes, which never travel through a tunnel.
+    known.insert(("413".into(), "body_too_large".into()));
+    let management = table::rows(&table::page("management.md"), "status");
+    known.extend(management.into_iter().map(|row| (row[0].clone(), row[1].clone())));
+
+    let api: Value = serde_json::from_str(&table::page("openapi.json")).expect("valid JSON");
+    let paths = api["paths"].as_object().expect("the API has paths");
+    let operations = paths.values().filter_map(Value::as_object).flat_map(Map::values);
+    let responses = operations.filter_map(|operation| operation["responses"].as_object()).flatten();
+    let mut checked = 0;
+    for (status, response) in responses.filter(|(status, _)| status.starts_with(['4', '5'])) {
+        let shared = response["$ref"].as_str().and_then(|path| api.pointer(&path[1..]));
+        let description = shared.unwrap_or(response)["description"].as_str().expect("a text");
+        // The codes precede any explanation.
+        let codes = description.split([':', '.']).next().unwrap_or_default();
+        for code in codes.split('`').skip(1).step_by(2) {
+            assert!(known.contains(&(status.clone(), code.into())), "{status} `{code}` is unknown");
+            checked += 1;
+        }
+    }
+    assert!(checked > 100, "only {checked} codes were found");
 }

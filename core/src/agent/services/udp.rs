@@ -12,7 +12,7 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::memory::Buffer;
 use crate::basics::outbox::{Outbox, split_front};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::interface::host::{Event, Fault};
 use crate::protocols::rpc::StreamEvent;
@@ -213,8 +213,7 @@ impl UdpSessions {
                 attachment.credit = attachment.credit.saturating_add(count);
             }
             StreamEvent::Reset(reset) => {
-                let is_final = matches!(reset.reason, Reason::IdleTimeout | Reason::Forbidden);
-                if is_final || session.client.is_none() {
+                if reset.reason.ends_as(Ending::SessionOver) || session.client.is_none() {
                     return self.close(io, conn);
                 }
                 session.state = State::Suspended(now + udp::IDLE_TIMEOUT);

@@ -1,6 +1,6 @@
 //! The reasons why an agent disconnected or could not connect.
 
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason, Retry};
 use crate::interface::host::Fault;
 use crate::interface::log_event::{DisconnectReason, TlsError};
 use serde::{Serialize, Serializer};
@@ -108,11 +108,11 @@ impl Cause {
 
     /// Classifies the reason for which a node's side of a tunnel closed.
     pub(crate) fn from_tunnel_close(reason: Reason) -> Self {
-        if matches!(reason, Reason::Closed | Reason::Draining | Reason::Canceled) {
+        if reason.ends_as(Ending::Orderly) || reason == Reason::Canceled {
             Self::Shutdown
         } else if reason == Reason::ConnectionLost {
             Self::AgentKilled
-        } else if matches!(reason, Reason::HeartbeatTimeout | Reason::WriteTimeout) {
+        } else if reason.is_silence() {
             Self::NetworkLost
         } else if reason == Reason::Overloaded {
             Self::Overloaded
@@ -143,14 +143,14 @@ impl Cause {
     pub(crate) const fn from_attempt_error(why: DisconnectReason) -> Self {
         match why {
             DisconnectReason::Fault(Fault::Refused) => Self::ConnectionRefused,
-            DisconnectReason::Fault(Fault::TimedOut | Fault::Unreachable)
-            | DisconnectReason::Reason(Reason::HeartbeatTimeout | Reason::WriteTimeout) => {
-                Self::NetworkLost
+            DisconnectReason::Fault(Fault::TimedOut | Fault::Unreachable) => Self::NetworkLost,
+            DisconnectReason::Reason(reason) if reason.is_silence() => Self::NetworkLost,
+            DisconnectReason::Fault(Fault::Reset) | DisconnectReason::Reason(Reason::Closed) => {
+                Self::ConnectionReset
             }
-            DisconnectReason::Fault(Fault::Reset)
-            | DisconnectReason::Reason(
-                Reason::ConnectionLost | Reason::UpstreamLost | Reason::Closed,
-            ) => Self::ConnectionReset,
+            DisconnectReason::Reason(reason) if matches!(reason.retry(), Retry::Lost) => {
+                Self::ConnectionReset
+            }
             DisconnectReason::Fault(Fault::NoSuchHost) => Self::DnsFailed,
             DisconnectReason::Fault(Fault::Proxy(_)) => Self::ProxyFailed,
             // The roles are the reverse of those in a node's handshake.

@@ -15,7 +15,7 @@ mod sender;
 pub use machine::{Action, CloseReason, Machine, Role};
 pub use reason::ResumeReason;
 
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::protocols::head::RequestHead;
 use crate::protocols::tcp::call::TransportProtocol;
 use core::time::Duration;
@@ -41,7 +41,8 @@ pub(crate) fn is_resume_attempt(head: &RequestHead) -> bool {
 
 /// Returns whether the reset of a call also ends its connection.
 pub(crate) fn is_final_reset(reason: Reason) -> bool {
-    matches!(reason, Reason::Canceled | Reason::ServiceReset | Reason::Closed)
+    reason.ends_as(Ending::PeerReset)
+        || reason == Reason::Closed
         || ResumeReason::IdleTimeout.matches(reason)
         || FINAL_REFUSALS.contains(&reason)
 }

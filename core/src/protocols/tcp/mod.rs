@@ -8,7 +8,6 @@ mod websocket;
 pub use stream::{Action, Stream};
 
 use crate::basics::limits::Limits;
-use crate::basics::reason::Reason;
 use core::time::Duration;
 
 /// The path prefix at which a client opens a WebSocket to a TCP endpoint. The endpoint ID follows.
@@ -43,20 +42,6 @@ pub(crate) fn tunnel_limits(limits: &Limits) -> Limits {
 /// progress. Data that `has_ended` with a FIN waits longer, because its sender has closed normally.
 pub(crate) const fn flush_timeout(limits: &Limits, has_ended: bool) -> Duration {
     if has_ended { limits.write_timeout } else { limits.linger_timeout }
-}
-
-/// Returns whether a reset means only that the callee has gone, so that output which had already
-/// ended is still delivered. Other resets, such as a revocation, discard that output.
-pub(crate) const fn is_callee_disconnect(reason: Reason) -> bool {
-    matches!(
-        reason,
-        Reason::Closed
-            | Reason::ServiceReset
-            | Reason::ConnectionLost
-            | Reason::UpstreamLost
-            | Reason::HeartbeatTimeout
-            | Reason::Draining
-    )
 }
 
 /// The maximum number of calls on a TCP tunnel, however high the connection limit is.

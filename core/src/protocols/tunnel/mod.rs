@@ -24,7 +24,7 @@ use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::memory::Buffer;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use crate::protocols::protection::AccessReport;
@@ -263,7 +263,7 @@ impl<T: Copy> Machine<T> {
         if let Some(reason) = self.rpc.take_close_reason() {
             self.flush();
             self.stage = Stage::Closing(reason);
-            let is_orderly = matches!(reason, Reason::Closed | Reason::Draining);
+            let is_orderly = reason.ends_as(Ending::Orderly);
             let rtt = self.rpc.min_rtt().filter(|_| is_orderly).unwrap_or_default();
             let more = rtt
                 .saturating_mul(CLOSE_TIMEOUT_ROUND_TRIPS)

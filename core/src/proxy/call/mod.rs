@@ -24,13 +24,12 @@ use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::basics::id::InstanceId;
 use crate::basics::memory::{Account, Buffer, BufferOwner};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::protocols::tcp;
 use crate::routing::{EndpointId, FailedAttempt, LoadTag, RouteKey, Target};
 use credit::RelayCredit;
 use http::StatusCode;
@@ -441,7 +440,7 @@ impl Call {
         let has_ended =
             self.response_progress == ResponseProgress::Ended || self.response_body.has_ended();
         let is_raw = self.record.status == 101 && !self.record.is_resumable;
-        is_raw && has_ended && tcp::is_callee_disconnect(reset.reason)
+        is_raw && has_ended && reset.reason.ends_as(Ending::CalleeGone)
     }
 
     /// Returns the request body and the response body of a call that another node has forwarded.

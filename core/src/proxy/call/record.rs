@@ -2,7 +2,7 @@
 
 use crate::access::private_link::redact_key;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::interface::log_event;
 use crate::protocols::head::{RequestHead, ResponseHead, loggable_path, to_string_lossy};
@@ -111,13 +111,12 @@ impl Record {
         }
         let was_served =
             self.status == 101 && (self.bytes_out > 0 || self.is_resumption) && self.is_tcp();
-        (!(was_served && matches!(reason, Reason::Canceled | Reason::ServiceReset)))
-            .then_some(reason)
+        (!(was_served && reason.ends_as(Ending::PeerReset))).then_some(reason)
     }
 
     /// Returns `true` if `reason` is the ordinary end of an open-ended response or of a UDP flow.
     pub(super) fn is_normal_close(&self, reason: Reason) -> bool {
-        let ends_flow = matches!(reason, Reason::Canceled | Reason::IdleTimeout | Reason::Draining);
+        let ends_flow = reason.ends_as(Ending::FlowEnd);
         self.is_open_ended && reason == Reason::Canceled || self.is_accepted_udp_flow() && ends_flow
     }
 

@@ -3,7 +3,7 @@
 use super::retry::{AttemptFailure, reason_for_client};
 use super::{Action, Call, Caller, Stage};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
 use crate::protocols::resume::ResumeReason;
@@ -84,7 +84,7 @@ impl Call {
     #[cold]
     pub(super) fn forward_reset(&mut self, reset: Reset, out: &mut VecDeque<Action>) {
         let is_ordinary = ResumeReason::MovedToNewCall.matches(reset.reason)
-            || matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
+            || reset.reason.ends_as(Ending::PeerReset);
         self.record.reason =
             Some(if is_ordinary { reset.reason } else { reason_for_client(reset.reason, true) });
         self.release_target(out);

@@ -3,7 +3,7 @@
 use super::{Action, Call, Caller, ResponseProgress, Stage};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Reason, Retry};
 use crate::basics::time::Instant;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{FailedAttempt, Failure, HEADER, Target};
@@ -22,7 +22,7 @@ impl AttemptFailure {
     }
 
     fn is_lost(self) -> bool {
-        matches!(self.reset.reason, Reason::UpstreamLost | Reason::ConnectionLost)
+        self.reset.reason.retry() == Retry::Lost
     }
 
     /// Converts this failure into the record that load balancing uses to choose a target for the
@@ -31,7 +31,7 @@ impl AttemptFailure {
         let Self { target, reset: Reset { reason, .. } } = self;
         let failure = if caller == Caller::Node {
             Failure::Lost
-        } else if matches!(reason, Reason::NotMine | Reason::Draining) {
+        } else if matches!(reason.retry(), Retry::Stale | Retry::Leaving) {
             Failure::Stale
         } else if self.is_lost() && !started {
             Failure::Unreached
@@ -46,15 +46,14 @@ impl AttemptFailure {
         // A lost tunnel or an unreachable service also counts against the bypassed node. That node
         // leads to the same service, and may be the reason that the substitute broke.
         let shared = self.is_tunnel_down()
-            || matches!(self.reset.reason, Reason::ServiceUnreachable | Reason::RouteUnreachable);
+            || matches!(self.reset.reason.retry(), Retry::ServiceDown | Retry::RouteDown);
         let target = if self.is_refusal() && !shared { self.target } else { Target::Node(holder) };
         FailedAttempt { place: target, failure: Failure::Lost }
     }
 
     /// Returns `true` if the call's tunnel was lost or stopped responding.
     fn is_tunnel_down(self) -> bool {
-        self.is_lost()
-            || matches!(self.reset.reason, Reason::HeartbeatTimeout | Reason::WriteTimeout)
+        self.is_lost() || self.reset.reason.is_silence()
     }
 }
 
@@ -82,13 +81,13 @@ impl Call {
             Some(holder) => failed.to_failed_substitute_attempt(holder),
             None => failed.to_failed_attempt(self.caller, self.may_have_reached_service),
         };
-        let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
+        let class = reset.reason.retry();
+        let avoided = matches!(class, Retry::ServiceDown | Retry::Unavailable);
         // Sessions can fill a tunnel without raising its load.
-        if avoided || reset.reason == Reason::StreamLimit && self.bypassed_node.is_none() {
+        if avoided || class == Retry::Full && self.bypassed_node.is_none() {
             out.push_back(Action::AvoidTarget(target));
         }
-        let refused =
-            avoided || reset.reason == Reason::RouteUnreachable || tried.failure == Failure::Stale;
+        let refused = avoided || class == Retry::RouteDown || tried.failure == Failure::Stale;
         self.refusing_targets.extend(refused.then_some(FailedAttempt { place: target, ..tried }));
         self.release_target(out);
         if let Some((endpoint, mut head)) = retry_request {
@@ -168,33 +167,18 @@ impl Call {
 /// Errors that concern the service or the cluster are passed through. Tunnel-level errors become
 /// `UpstreamLost` or `NoUpstream`.
 pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
-    let passes = matches!(
-        reason,
-        Reason::ServiceUnreachable
-            | Reason::BadResponse
-            | Reason::UpstreamTimeout
-            | Reason::HeadTooLarge
-            | Reason::Forbidden
-            | Reason::NotImplemented
-    );
-    if passes {
-        reason
-    } else if reason == Reason::RouteUnreachable {
-        Reason::ServiceUnreachable
-    } else if started {
+    match reason.retry() {
+        Retry::ServiceDown | Retry::Failed | Retry::Rejected => reason,
+        Retry::RouteDown => Reason::ServiceUnreachable,
         // An attempt may have reached the service, so report a lost upstream even if a later
         // attempt was refused.
-        Reason::UpstreamLost
-    } else if matches!(reason, Reason::Overloaded | Reason::StreamLimit) {
-        Reason::Overloaded
-    } else if matches!(reason, Reason::Draining | Reason::Paused) {
-        // Pass on the reason: an agent is paused, or an agent or another node is draining. Refusals
-        // during this node's own drain do not go through this function.
-        reason
-    } else {
+        _ if started => Reason::UpstreamLost,
+        Retry::Full => Reason::Overloaded,
+        // Refusals during this node's own drain do not go through this function.
+        Retry::Busy | Retry::Leaving | Retry::Unavailable => reason,
         // No upstream could be reached, so the client can safely retry even a non-idempotent
         // request.
-        Reason::NoUpstream
+        Retry::Lost | Retry::Silent | Retry::Stale | Retry::Opaque => Reason::NoUpstream,
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{Call, ResponseProgress};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Blame, Reason};
 use crate::basics::time::Instant;
 use crate::protocols::resume::record::Reader;
 use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Slowness, Trace};
@@ -179,9 +179,7 @@ impl Call {
             return Some(Cause::Service5xx);
         }
         // Leaving is how a client normally ends a stream.
-        let is_normal = |reason: &Reason| {
-            matches!(reason, Reason::Canceled | Reason::ConnectionLost | Reason::Closed)
-        };
+        let is_normal = |reason: &Reason| reason.cause().blame == Blame::Nobody;
         let cause = Cause::Pico(self.record.failure().filter(|reason| !is_normal(reason))?);
         if self.is_rejected_by_tcp_service() {
             // A UDP service has no handshake, and refuses a flow with an ICMP error.

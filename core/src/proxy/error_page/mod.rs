@@ -52,7 +52,12 @@ pub(crate) fn respond(
 ) -> Reply {
     let wants_password =
         head.fields.get("www-authenticate").is_some_and(|value| value.starts_with(b"Basic"));
-    let (title, message) = match visitor_explanation(reason, wants_password) {
+    let explanation = if reason == Reason::Unauthenticated && wants_password {
+        Some(PASSWORD_PAGE)
+    } else {
+        reason.cause().page
+    };
+    let (title, message) = match explanation {
         Some((title, message)) => (title, message.into()),
         None => (head.status.canonical_reason().unwrap_or("Error"), to_sentence(why)),
     };
@@ -94,52 +99,6 @@ pub(crate) fn add_vary_header(head: &mut ResponseHead) {
     }
 }
 
-/// Returns a title and a message for the errors that ordinary visitors of a site encounter.
-#[expect(clippy::wildcard_enum_match_arm, reason = "the other errors keep their JSON message")]
-fn visitor_explanation(
-    reason: Reason,
-    wants_password: bool,
-) -> Option<(&'static str, &'static str)> {
-    Some(match reason {
-        Reason::NoUpstream => (
-            "This site is offline",
-            "No tunnel is connected for this address. Check the address, or try again later. If \
-             this is your site, start its Pico agent.",
-        ),
-        Reason::ServiceUnreachable => (
-            "The service is down",
-            "The tunnel is connected, but the service behind it is not responding. If this is your \
-             site, check that the service is running on the port that the agent forwards to.",
-        ),
-        Reason::Paused => ("This site is paused", "Its owner has paused it. Try again later."),
-        Reason::Unauthenticated if wants_password => (
-            "Sign-in required",
-            "This site requires a valid username and password. Reload the page to enter them.",
-        ),
-        Reason::Unauthenticated => {
-            ("Authorization required", "This site requires a valid bearer token.")
-        }
-        Reason::Forbidden => (
-            "Access denied",
-            "This site does not allow access from your network or with your token.",
-        ),
-        Reason::NotFound => ("Page not found", "This site does not serve this path."),
-        Reason::MissingEndpoint | Reason::InvalidEndpoint => {
-            ("No site at this address", "This address does not name a tunnel. Check the address.")
-        }
-        Reason::QuotaExceeded => {
-            ("Too many requests", "A rate limit or quota was exceeded. Try again in a moment.")
-        }
-        Reason::Overloaded | Reason::Draining | Reason::VerifierUnavailable => {
-            ("Temporarily unavailable", "The request cannot be served now. Try again in a moment.")
-        }
-        Reason::UpstreamTimeout => {
-            ("The service timed out", "The service behind the tunnel did not respond in time.")
-        }
-        _ => return None,
-    })
-}
-
 /// Capitalizes an error message and ends it with a period.
 pub(crate) fn to_sentence(why: &dyn Display) -> String {
     let mut text = format!("{why}.");
@@ -148,6 +107,12 @@ pub(crate) fn to_sentence(why: &dyn Display) -> String {
     }
     text
 }
+
+/// The title and message for missing or wrong HTTP Basic credentials.
+const PASSWORD_PAGE: (&str, &str) = (
+    "Sign-in required",
+    "This site requires a valid username and password. Reload the page to enter them.",
+);
 
 /// The request headers that select between HTML and JSON.
 const VARY: &[u8] = b"Accept, Sec-Fetch-Mode, Upgrade-Insecure-Requests";

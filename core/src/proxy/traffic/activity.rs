@@ -6,7 +6,7 @@ use super::cause::{
 use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, SparseCounts};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Blame, Reason};
 use serde::{Deserialize, Serialize};
 
 /// The traffic of an endpoint within a window, at one node or at several.
@@ -186,9 +186,13 @@ impl Activity {
                 remedy: UNANSWERED_REMEDY,
             },
             State::Failing => match latest.most_frequent_error()? {
-                Cause::Pico(
-                    Reason::NoUpstream | Reason::UpstreamLost | Reason::UpstreamTimeout,
-                ) if self.is_cut_off => Diagnosis::node_unreachable(),
+                Cause::Pico(reason)
+                    if self.is_cut_off
+                        && (reason.cause().blame == Blame::Route
+                            || reason == Reason::UpstreamTimeout) =>
+                {
+                    Diagnosis::node_unreachable()
+                }
                 cause @ (Cause::Service5xx | Cause::StreamReset | Cause::Pico(_)) => {
                     Diagnosis::from_cause(cause)
                 }

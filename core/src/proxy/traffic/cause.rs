@@ -1,7 +1,7 @@
 //! Why a request did not succeed, and what an operator can do about it.
 
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Blame, Reason};
 
 /// Why a request did not succeed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,22 +27,14 @@ impl Cause {
     /// Returns whether the service, an agent or a node is at fault. Clients can provoke the other
     /// causes at will, so those must not make an endpoint look unhealthy.
     pub(crate) const fn is_error(self) -> bool {
-        matches!(
-            self,
-            Self::Service5xx
-                | Self::Pico(
-                    Reason::ServiceUnreachable
-                        | Reason::BadResponse
-                        | Reason::UpstreamTimeout
-                        | Reason::UpstreamLost
-                        | Reason::NoUpstream
-                        | Reason::Paused
-                        | Reason::Draining
-                        | Reason::Overloaded
-                        | Reason::VerifierUnavailable
-                        | Reason::Internal
-                )
-        )
+        match self {
+            Self::Service5xx => true,
+            Self::StreamReset => false,
+            Self::Pico(reason) => match reason.cause().blame {
+                Blame::Server | Blame::Route => true,
+                Blame::Client | Blame::Denied | Blame::Nobody => false,
+            },
+        }
     }
 
     /// Describes the cause in a phrase.
@@ -60,68 +52,17 @@ impl Cause {
     }
 
     /// Returns advice for the operator.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the other reasons share one remedy")]
     pub(crate) const fn remedy(self) -> &'static str {
-        let reason = match self {
+        match self {
             Self::Service5xx => {
-                return "The tunnel works, and the error is the service's own. Check the \
-                        service's log, where the request ID is the X-Request-Id header.";
+                "The tunnel works, and the error is the service's own. Check the service's log, \
+                 where the request ID is the X-Request-Id header."
             }
             Self::StreamReset => {
-                return "Check whether the service closed the connection abruptly, or the agent \
-                        lost its tunnel (pico status history).";
+                "Check whether the service closed the connection abruptly, or the agent lost its \
+                 tunnel (pico status history)."
             }
-            Self::Pico(reason) => reason,
-        };
-        match reason {
-            Reason::ServiceUnreachable => {
-                "Start the service, or correct the service address that the agent was given."
-            }
-            Reason::BadResponse => {
-                "Check that the service did not crash. For HTTP, check that the service speaks it, \
-                 and that the agent uses https:// only if the service does. For PostgreSQL with \
-                 passthrough, set ssl = on."
-            }
-            Reason::UpstreamTimeout => {
-                "Find out why the service hangs, or raise proxy.timeout.response."
-            }
-            Reason::UpstreamLost => {
-                "Check whether the service crashed, or the agent lost its tunnel (pico status \
-                 history)."
-            }
-            Reason::NoUpstream => {
-                "Check the endpoint name, and start its agent. pico status history shows why an \
-                 agent disconnected."
-            }
-            Reason::Paused => "Resume the agent.",
-            Reason::Draining => {
-                "Retry the request. With a second node and a second agent, a restart of either \
-                 causes no errors."
-            }
-            Reason::Overloaded => {
-                "Raise the limit that pico status names, or that the agent logs as \"limit \
-                 reached\". Otherwise add agents or nodes."
-            }
-            Reason::VerifierUnavailable => "Check that the node can fetch the token issuer's keys.",
-            Reason::Internal => "Check the logs of the node and the agent.",
-            Reason::Unauthenticated => "Give the client a valid token or password.",
-            Reason::Forbidden | Reason::NotFound | Reason::MethodNotAllowed => {
-                "Check the refusing rule (pico rule show, or proxy.endpoints-file), \
-                 or else the client's token. For a browser user, find \"login denied\" in the log."
-            }
-            Reason::QuotaExceeded => "Make the client slow down, or raise the quota.",
-            Reason::LoopDetected => "Point the agent at the service instead of at Pico.",
-            Reason::Canceled | Reason::ConnectionLost | Reason::Closed => {
-                "If the client waited for long, its timeout is shorter than the service needs."
-            }
-            Reason::HeadTimeout
-            | Reason::BodyTimeout
-            | Reason::WriteTimeout
-            | Reason::HeartbeatTimeout
-            | Reason::IdleTimeout => {
-                "Check the client's network, or raise the matching proxy.timeout key."
-            }
-            _ => "Correct the client's request.",
+            Self::Pico(reason) => reason.cause().remedy,
         }
     }
 }

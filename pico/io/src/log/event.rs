@@ -208,9 +208,9 @@ fn peer_refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option
     for_port!(warn, port, %peer, code, reason, suppressed, "refused");
 }
 
-/// Describes why a tunnel closed. The text of these two reasons would suggest a missing token.
+/// Describes why a tunnel closed. The text of a denial would suggest a missing token.
 fn describe_tunnel_close(reason: Reason) -> String {
-    if matches!(reason, Reason::Unauthenticated | Reason::Forbidden) {
+    if reason.is_denial() {
         return "the tunnel's token is no longer accepted".into();
     }
     reason.to_string()

@@ -67,7 +67,7 @@ pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
 /// silently drops large packets (an MTU black hole, RFC 2923). Heartbeats pass such a path until
 /// they queue behind a large packet.
 pub(super) fn mtu_hint(reason: Reason) -> Option<&'static str> {
-    matches!(reason, Reason::HeartbeatTimeout | Reason::WriteTimeout).then_some(
+    reason.is_silence().then_some(
         "one side was paused, or the network failed; if this happens only with large bodies, \
          lower the MTU or set net.ipv4.tcp_mtu_probing=1",
     )

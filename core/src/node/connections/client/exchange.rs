@@ -16,7 +16,7 @@ use super::Client;
 use super::vary::Vary;
 use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Blame, Reason};
 use crate::basics::time::Instant;
 use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::AdmittedRegistration;
@@ -164,7 +164,7 @@ impl Exchange {
     pub(super) fn needs_another_node(&self, client: &Client) -> bool {
         client.admission.snapshot.is_cut_off
             && self.request.call.as_ref().is_some_and(|call| {
-                matches!(call.record.reason, Some(Reason::NoUpstream | Reason::UpstreamLost))
+                call.record.reason.is_some_and(|reason| reason.cause().blame == Blame::Route)
             })
     }
 

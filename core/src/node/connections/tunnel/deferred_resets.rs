@@ -2,7 +2,7 @@
 
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
-use crate::basics::reason::Reason;
+use crate::basics::reason::Ending;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
 use crate::protocols::rpc::Reset;
@@ -47,7 +47,7 @@ impl DeferredResets {
         sender: Sender,
         reset: Reset,
     ) -> bool {
-        let is_by_peer = matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
+        let is_by_peer = reset.reason.ends_as(Ending::PeerReset);
         let follows_end = matches!(sender, Sender::Callee) && call.outlives_callee(reset);
         let follows_data = is_by_peer && call.record.is_tcp() || follows_end;
         let holds = follows_data && !self.resets.contains_key(&stream);

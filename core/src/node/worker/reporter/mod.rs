@@ -17,7 +17,7 @@ use crate::access::auth::principal::Principal;
 use crate::access::quotas::Limit;
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Observation};
 use crate::cluster::management::{Registry, owning_tenant};
@@ -154,7 +154,7 @@ impl Reporter {
             self.counters.refused.add(*reason, 1);
         } else if let LogEvent::Unregistered { reason, .. } = &event {
             self.counters.tunnels.closed.add(*reason, 1);
-            if !matches!(reason, Reason::Closed | Reason::Draining) {
+            if !reason.ends_as(Ending::Orderly) {
                 self.tunnel_losses.record(io.now());
             }
         }

@@ -1,6 +1,6 @@
 //! Derives from the stream events of an attempt what the attempt shows about its service.
 
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Ending, Reason, Retry};
 use crate::protocols::head::ResponseHead;
 use crate::protocols::resume::record::ScanSummary;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -55,7 +55,7 @@ impl Stage {
             (Self::Requested, StreamEvent::Reset(reset)) => {
                 (Some(verdict_of_reset(reset.reason)), Some(AttemptEnd::Other))
             }
-            (_, StreamEvent::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
+            (_, StreamEvent::Reset(reset)) if reset.reason.ends_as(Ending::Transit) => {
                 self.end(AttemptOutcome::Unknown, AttemptEnd::Other)
             }
             (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
@@ -196,12 +196,18 @@ impl Stage {
 }
 
 fn verdict_of_reset(reason: Reason) -> AttemptOutcome {
-    if matches!(reason, Reason::ServiceUnreachable | Reason::Paused) {
-        AttemptOutcome::Unreachable
-    } else if matches!(reason, Reason::BadResponse | Reason::UpstreamTimeout) {
-        AttemptOutcome::Failure
-    } else {
-        AttemptOutcome::Unknown
+    match reason.retry() {
+        Retry::ServiceDown | Retry::Unavailable => AttemptOutcome::Unreachable,
+        Retry::Failed => AttemptOutcome::Failure,
+        Retry::Lost
+        | Retry::Silent
+        | Retry::Stale
+        | Retry::Leaving
+        | Retry::RouteDown
+        | Retry::Full
+        | Retry::Busy
+        | Retry::Rejected
+        | Retry::Opaque => AttemptOutcome::Unknown,
     }
 }
 
@@ -210,6 +216,3 @@ fn verdict_of_reset(reason: Reason) -> AttemptOutcome {
 const GRPC_ERRORS: [&[u8]; 6] = [b"2", b"4", b"12", b"13", b"14", b"15"];
 /// How long a client must have waited for its cancellation to count as a failure of the service.
 pub(super) const CANCEL_FAILURE_THRESHOLD: Duration = Duration::from_millis(500);
-/// The reasons for a reset that concern a tunnel, a link or an eviction, and not the service.
-const ROUTE_ERRORS: [Reason; 4] =
-    [Reason::UpstreamLost, Reason::Draining, Reason::HeartbeatTimeout, Reason::IdleTimeout];

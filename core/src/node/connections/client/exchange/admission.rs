@@ -273,7 +273,7 @@ impl Exchange {
     ) {
         let accepts_either = matches!(awaited, PendingCheck::AgentOrClientToken);
         if accepts_either
-            && matches!(access, Err(Reason::Unauthenticated | Reason::Forbidden))
+            && access.as_ref().is_err_and(|reason| reason.is_denial())
             && let Ok(endpoint) = &call.endpoint
         {
             let owner = Owner::Endpoint(endpoint.clone());

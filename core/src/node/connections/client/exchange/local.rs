@@ -77,7 +77,7 @@ impl Exchange {
     /// Refuses a request without a valid token, and records what requires the token.
     #[cold]
     fn refuse_token(&mut self, client: &mut Client, endpoint: Option<&EndpointId>, reason: Reason) {
-        if !matches!(reason, Reason::Unauthenticated | Reason::Forbidden) {
+        if !reason.is_denial() {
             return self.refuse(client, reason);
         }
         let rule = endpoint.and_then(|id| client.admission.snapshot.rules.of(id));

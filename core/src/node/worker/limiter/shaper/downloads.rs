@@ -5,7 +5,7 @@
 use super::scheduler::Scheduler;
 use super::{Context, ReleasedEvents};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
+use crate::basics::reason::{Blame, Ending};
 use crate::node::message::CallId;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -82,10 +82,8 @@ impl Downloads {
     /// Returns the event if it can pass at once. The client still receives a complete response, and
     /// the data that a service has sent before its own reset, which can arrive as `ConnectionLost`.
     pub(super) fn on_reset(&mut self, call: CallId, reset: Reset) -> Option<StreamEvent> {
-        let follows_data = matches!(
-            reset.reason,
-            Reason::Closed | Reason::Canceled | Reason::ServiceReset | Reason::ConnectionLost
-        );
+        let follows_data =
+            reset.reason.ends_as(Ending::PeerReset) || reset.reason.cause().blame == Blame::Nobody;
         if let Some(download) = self.calls.get_mut(&call)
             && (follows_data || download.body.has_ended())
         {
