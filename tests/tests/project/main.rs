@@ -10,4 +10,5 @@ mod released_api;
 mod spec_admin;
 mod spec_errors;
 mod spec_limits;
+mod spec_problems;
 mod spec_routing;

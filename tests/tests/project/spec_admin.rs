@@ -96,8 +96,6 @@ fn labels_of(text: &str) -> &str {
 #[test]
 fn alerts_and_dashboard_query_only_existing_metrics() {
     let (_, body) = get(&mut rig(), "/metrics", "*/*");
-    // A healthy node has no samples of problems.
-    let problems = table::page("problems.md");
     for file in ["alerts.yaml", "dashboard.json"] {
         let text = table::page(&format!("../docs/deploy/monitoring/{file}")).replace('\\', "");
         let asked = asked(&text);
@@ -112,8 +110,8 @@ fn alerts_and_dashboard_query_only_existing_metrics() {
                 for value in values.trim_matches(['=', '~', '"']).split('|') {
                     let said = format!("{label}=\"{value}\"");
                     let there = |line: &str| line.starts_with(name) && line.contains(&said);
-                    let is_problem = name.starts_with("pico_problem")
-                        && (label != "kind" || problems.contains(&format!("`{value}`")));
+                    // A healthy node has no samples of problems. `spec_problems` checks the kinds.
+                    let is_problem = name.starts_with("pico_problem");
                     let there = label == "job" || is_problem || body.lines().any(there);
                     assert!(there, "{file} queries {name} with the unknown label {said}");
                 }

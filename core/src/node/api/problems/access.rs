@@ -5,7 +5,7 @@ use crate::access::endpoints::Rule;
 use crate::access::endpoints::keys::INHERIT_SINCE;
 use crate::access::endpoints::rule::Inheritance;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::AgentAccess;
@@ -59,23 +59,23 @@ impl Replicas {
 pub(super) fn check_replicas(list: &mut List, node: &NodeView<'_>, replicas: &Replicas) {
     use Restriction::{Denylist, Networks, PublicPaths, Requests};
     let message = "one agent requires credentials, but another serves the endpoint without them";
-    let problem = Problem::error("access_differs", message).with_hint(REPLICA_HINT);
+    let problem = Problem::new(Kind::AccessDiffers, message).error_if(true).with_hint(REPLICA_HINT);
     add_endpoints(list, &problem, replicas.open.iter().filter_map(|key| key.parse().ok()));
 
     let message = "only some of the endpoint's agents restrict networks, methods or paths";
-    let problem = Problem::warning("access_differs", message).with_hint(REPLICA_HINT);
+    let problem = Problem::new(Kind::AccessDiffers, message).with_hint(REPLICA_HINT);
     let differing = replicas.agents.differing(node, &[Networks, Denylist, Requests, PublicPaths]);
     add_endpoints(list, &problem, differing);
 
     let message = "a less restricted agent takes over if the protected agent disconnects";
-    let problem = Problem::warning("open_standby", message).with_hint(REPLICA_HINT);
+    let problem = Problem::new(Kind::OpenStandby, message).with_hint(REPLICA_HINT);
     add_endpoints(list, &problem, replicas.standby.iter().filter_map(|key| key.parse().ok()));
 }
 
 /// Adds the online endpoints to which nobody can connect.
 pub(super) fn check_blocked_endpoints(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
     let message = "nobody can connect, because the server's rules reject every client";
-    let problem = Problem::warning("blocked", message).with_hint(BLOCKED_HINT);
+    let problem = Problem::new(Kind::Blocked, message).with_hint(BLOCKED_HINT);
     let online = node.routes.entries().map(|(key, _)| key);
     // The problem `file_not_loaded` has the cause and the remedy, but tenants do not see it.
     let lacks_file = cx.tenant_filter().is_all() && node.file_status.unloaded_files > 0;
@@ -103,7 +103,7 @@ pub(super) fn check_rules(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>
                 || rule.networks.is_empty() && !wider.networks.is_empty()
         };
         let problem = if let Some(message) = snapshot.rules.describe_override(key) {
-            Problem::warning("rule_overridden", message).with_hint(if rule.inherits() {
+            Problem::new(Kind::RuleOverridden, message).with_hint(if rule.inherits() {
                 "remove the key, or ask the operator to change the endpoints file"
             } else {
                 "set inherit to add restrictions; only the file can change its own access"
@@ -112,11 +112,10 @@ pub(super) fn check_rules(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>
             && snapshot.rules.replaced_by(rule).is_some_and(loses_guard)
             && is_open(node, rule)
         {
-            Problem::warning(
-                "rule_gap",
-                "the rule drops a wider rule's password, login or networks",
-            )
-            .with_hint("set inherit to apply both rules, or set access to confirm the exception")
+            Problem::new(Kind::RuleGap, "the rule drops a wider rule's password, login or networks")
+                .with_hint(
+                    "set inherit to apply both rules, or set access to confirm the exception",
+                )
         } else {
             continue;
         };
@@ -149,7 +148,7 @@ pub(super) fn check_older_nodes(list: &mut List, node: &NodeView<'_>) {
         return;
     }
     let mut add = |reason, is_error, message: &str| {
-        let problem = Problem::warning("protection_not_enforced", message)
+        let problem = Problem::new(Kind::ProtectionNotEnforced, message)
             .error_if(is_error)
             .with_reason(reason)
             .with_hint("upgrade the node to 0.1.5 or later");

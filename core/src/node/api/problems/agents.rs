@@ -4,7 +4,7 @@ use super::list::List;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::api::history::{Agent, Page, UnattributedEvent};
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
@@ -17,7 +17,7 @@ pub(super) fn check_refused_connections(list: &mut List, history: &View<'_>, now
         if let (Some(cause), Some(address)) = (item.reason, item.who.address)
             && seen.insert((cause, address))
         {
-            let problem = Problem::warning("refused", item.message).with_reason(cause.name());
+            let problem = Problem::new(Kind::Refused, item.message).with_reason(cause.name());
             let mut affected = AffectedResource::new("address", &address.to_string());
             affected.possible_endpoint = endpoints.pop().filter(|_| endpoints_total == 1);
             list.add(problem.with_hint(cause.hint()).with_time(item.last_ms), affected);
@@ -42,13 +42,13 @@ pub(super) fn check_connected_agents(
     };
     let filter = AgentFilter { expiring: Some(true), ..AgentFilter::default() };
     let found = history.agents(now, &filter, limit);
-    let problem = Problem::warning("token_expiring", "the agent's token expires soon")
+    let problem = Problem::new(Kind::TokenExpiring, "the agent's token expires soon")
         .with_hint("give the agent a new token")
         .with_time(found.page.items.iter().filter_map(|agent| agent.token_expires_ms).min());
     add(problem, &found.page);
     if found.outdated > 0 {
         let filter = AgentFilter { outdated: Some(true), ..AgentFilter::default() };
-        let problem = Problem::warning("outdated", "the agent is older than this node");
+        let problem = Problem::new(Kind::Outdated, "the agent is older than this node");
         add(problem.with_hint("upgrade the agent"), &history.agents(now, &filter, limit).page);
     }
 }

@@ -3,7 +3,7 @@
 use super::limits::RecentHits;
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::cluster_query::Context;
 use crate::node::api::cluster_query::WorkerView;
@@ -117,22 +117,22 @@ impl NodeConditions {
         let mut problems = Vec::new();
         if self.has_stuck_worker {
             let message = "a worker does not respond, so its connections are stalled";
-            problems.push(Problem::error("worker_stuck", message).with_hint(WORKER_HINT));
+            problems.push(Problem::new(Kind::WorkerStuck, message).with_hint(WORKER_HINT));
         }
         // On average, a tunnel lasts less than five minutes.
         if self.tunnels > 0 && self.lost_tunnels > self.tunnels.saturating_mul(2).max(LOSSES_MIN) {
             let message = "agents keep losing their tunnels";
-            problems.push(Problem::warning("tunnels_cut", message).with_hint(TUNNELS_HINT));
+            problems.push(Problem::new(Kind::TunnelsCut, message).with_hint(TUNNELS_HINT));
         }
         if self.has_outdated_routes {
             let message = "the node has been missing changes of the other nodes' endpoints";
             let hint = "check the node's load, and its network for packet loss";
-            problems.push(Problem::warning("routes_outdated", message).with_hint(hint));
+            problems.push(Problem::new(Kind::RoutesOutdated, message).with_hint(hint));
         }
         if self.is_near_revocation_limit {
             let message = "the revocation list is nearly full";
             let hint = "use pico revoke remove for revocations whose tokens have expired";
-            problems.push(Problem::warning("revocations_full", message).with_hint(hint));
+            problems.push(Problem::new(Kind::RevocationsFull, message).with_hint(hint));
         }
         problems
     }
@@ -145,13 +145,13 @@ fn unreachable_problem(sources: &str, is_rejected: bool) -> Problem {
             "the node aborts the handshakes of {sources}, probably because its cluster keys \
              differ, so requests and changes cannot be forwarded"
         );
-        Problem::error("node_unreachable", message).with_reason("handshake").with_hint(KEYS_HINT)
+        Problem::new(Kind::NodeUnreachable, message).with_reason("handshake").with_hint(KEYS_HINT)
     } else {
         let message = format!(
             "the node is running, but TCP connections from {sources} to its gossip port fail, so \
              requests and changes cannot be forwarded"
         );
-        Problem::error("node_unreachable", message).with_hint(UNREACHABLE_HINT)
+        Problem::new(Kind::NodeUnreachable, message).with_hint(UNREACHABLE_HINT)
     }
 }
 
@@ -159,7 +159,7 @@ fn unreachable_problem(sources: &str, is_rejected: bool) -> Problem {
 fn seed_problem(seed: &str, sources: &str, takeover: Option<&Takeover>) -> Problem {
     let message = format!("no node answers at this cluster.join entry of {sources}");
     let Some(Takeover { node, successor }) = takeover else {
-        return Problem::warning("seed_silent", message).with_hint(SEED_HINT);
+        return Problem::new(Kind::SeedSilent, message).with_hint(SEED_HINT);
     };
     let message = format!("{message} since the node ID {node} moved from {seed} to {successor}");
     let hint = format!(
@@ -167,7 +167,7 @@ fn seed_problem(seed: &str, sources: &str, takeover: Option<&Takeover>) -> Probl
          and start the node at {seed} again; if the node has moved, run pico node forget {seed} on \
          a node that has the entry, and update the entry"
     );
-    Problem { hint: Some(hint.into()), ..Problem::warning("seed_silent", message) }
+    Problem { hint: Some(hint.into()), ..Problem::new(Kind::SeedSilent, message) }
 }
 
 /// The number of broken tunnels that a few short-lived agents can explain.

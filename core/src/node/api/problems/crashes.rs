@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::gossip::NodeId;
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
@@ -24,7 +24,7 @@ pub(super) fn check_crashes(list: &mut List, node: &NodeView<'_>, cx: &Context<'
             && ages.iter().any(|age| *age < QUIET_PERIOD)
         {
             let message = format!("the node has crashed {} times in 15 minutes", ages.len());
-            let problem = Problem::error("crash_loop", message).with_hint(HINT);
+            let problem = Problem::new(Kind::CrashLoop, message).with_hint(HINT);
             list.add(problem, AffectedResource::new("node", name));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::history::view::AgentFilter;
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
@@ -62,7 +62,7 @@ impl DegradedEndpoints {
                 agents: agents.iter().cloned().collect(),
                 ..AffectedResource::new("endpoint", key.id.as_str())
             };
-            list.add(Problem::warning("degraded", MESSAGE).with_hint(HINT), affected);
+            list.add(Problem::new(Kind::Degraded, MESSAGE).with_hint(HINT), affected);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::node::api::management::PORTS_MIN_VERSION;
 use crate::node::api::node_view::NodeView;
 
@@ -42,7 +42,7 @@ fn check_digests(
         groups.values().filter(|it| it.len() <= nodes.len() / 2).flatten().collect();
     odd.sort();
     let message = format!("the {contents} differ between nodes ({key})");
-    let mut problem = Problem::warning("config_differs", message).with_hint(hint);
+    let mut problem = Problem::new(Kind::ConfigDiffers, message).with_hint(hint);
     problem.reason = Some(String::from(key).into());
     list.add_all(problem, odd.len(), odd.iter().map(|name| AffectedResource::new("node", name)));
 }
@@ -50,8 +50,8 @@ fn check_digests(
 /// Adds the live nodes that do not enforce this node's managed objects.
 pub(super) fn check_object_support(list: &mut List, node: &NodeView<'_>) {
     let registry = &node.snapshot.registry;
-    let problem = Problem::error(
-        "objects_not_enforced",
+    let problem = Problem::new(
+        Kind::ObjectsNotEnforced,
         "the node predates public ports and wildcard domains",
     )
     .with_hint("upgrade the node to 0.1.4 or later");
@@ -66,7 +66,7 @@ pub(super) fn check_object_support(list: &mut List, node: &NodeView<'_>) {
         return;
     }
     let message = "the node does not enforce tenants, credentials, rules and domains";
-    let problem = Problem::error("objects_not_enforced", message)
+    let problem = Problem::new(Kind::ObjectsNotEnforced, message)
         .with_hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
     for name in node.nodes_without_object_support() {
         list.add(problem.clone(), AffectedResource::new("node", name));

@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::history::view::LostEndpoint;
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
@@ -60,15 +60,22 @@ pub(super) fn check_endpoints(
     add_lost_endpoints(list, &mut losses, &lost);
     for ((state, _), Group { diagnosis, keys, failed_requests }) in groups.into_iter().rev() {
         let Diagnosis { cause, text, remedy } = diagnosis;
-        let kind = if state == State::Stopped { STOPPED } else { state.name() };
+        let kind = match state {
+            State::Stopped => Kind::Stopped,
+            State::Slow => Kind::Slow,
+            State::Unhealthy => Kind::Unhealthy,
+            State::Failing => Kind::Failing,
+            State::Offline => Kind::Offline,
+            // These states have no diagnosis.
+            State::Idle | State::Ok => continue,
+        };
         let message = match text.rsplit_once(" (") {
-            _ if kind == STOPPED => "the agent shut down, but clients still send requests",
+            _ if kind == Kind::Stopped => "the agent shut down, but clients still send requests",
             // The figures in parentheses apply to only one endpoint.
             Some((general, _)) if keys.len() > 1 => general,
             Some(_) | None => &text,
         };
-        let problem =
-            Problem::warning(kind, message).error_if(state != State::Slow && kind != STOPPED);
+        let problem = Problem::new(kind, message);
         let affected = keys.iter().map(|key| AffectedResource {
             protocol: Some(key.protocol.name().into()),
             ..AffectedResource::new("endpoint", key.id.as_str())
@@ -114,7 +121,7 @@ fn add_lost_endpoints(
             message.extend(["; reconnecting failed: ", refusal.message()]);
         }
         let latest = refusal.unwrap_or(cause);
-        let problem = Problem::error("offline", message)
+        let problem = Problem::new(Kind::Offline, message)
             .with_reason(latest.name())
             .with_hint(latest.hint().or(cause.hint()))
             .with_time(group.iter().map(|loss| loss.offline_since).max());
@@ -127,6 +134,5 @@ fn add_lost_endpoints(
     }
 }
 
-const STOPPED: &str = "stopped";
 /// How long an endpoint is listed after its loss or its latest refusal.
 const LOST_WINDOW: Duration = Duration::from_hours(24);

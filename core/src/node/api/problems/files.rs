@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use serde::{Deserialize, Serialize};
 
 /// How a node differs from what its files specify.
@@ -25,14 +25,14 @@ pub(super) fn check_files(list: &mut List, nodes: &BTreeMap<String, FileStatus>)
         if status.unloaded_files > 0 {
             let message = "a deny-networks-file or users-file has not loaded since the start, so \
                 its endpoints admit nobody";
-            let problem = Problem::error("file_not_loaded", message)
+            let problem = Problem::new(Kind::FileNotLoaded, message)
                 .with_hint("correct the file, which the node's log names; no restart is needed");
             list.add(problem, node.clone());
         }
         if !status.changed_keys.is_empty() {
             let keys = status.changed_keys.join(", ");
             let message = format!("the configuration file has changes that need a restart: {keys}");
-            let problem = Problem::warning("restart_needed", message)
+            let problem = Problem::new(Kind::RestartNeeded, message)
                 .with_hint("restart the node, for example with pico service restart server");
             list.add(problem, node);
         }

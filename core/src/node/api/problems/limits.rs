@@ -3,7 +3,7 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::Text;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::interface::limit_hits::LimitHits;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::cluster_query::Context;
@@ -72,7 +72,7 @@ impl RecentHits {
             let problem = Problem {
                 reason: Some(hit.key.clone()),
                 hint: Some(hit.remedy.clone()),
-                ..Problem::warning("limit_reached", message).error_if(hit.is_outage)
+                ..Problem::new(Kind::LimitReached, message).error_if(hit.is_outage)
             };
             let time_ms = unix.saturating_sub(hit.age_seconds).saturating_mul(1_000);
             list.add(problem.with_time(time_ms), hit.affected());

@@ -1,7 +1,7 @@
 //! Builds the list of problems.
 
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem, Severity};
 
 /// The problems found so far. Equal problems share an entry, so that a common one hides no other.
 pub(super) struct List {
@@ -39,23 +39,24 @@ impl List {
     }
 
     pub(super) fn finish(mut self) -> Vec<Problem> {
-        self.problems.sort_by_key(|problem| problem.severity != "error");
+        self.problems.sort_by_key(|problem| problem.severity != Severity::Error);
         self.problems
     }
 }
 
 impl Problem {
-    pub(super) fn warning(kind: &'static str, message: impl Into<String>) -> Self {
-        let (kind, severity, message) = (kind.into(), "warning".into(), message.into());
-        Self { kind, severity, message, ..Self::default() }
-    }
-
-    pub(super) fn error(kind: &'static str, message: impl Into<String>) -> Self {
-        Self::warning(kind, message).error_if(true)
+    /// Creates a problem with the severity of its kind.
+    pub(super) fn new(kind: Kind, message: impl Into<String>) -> Self {
+        Self {
+            kind: kind.to_string().into(),
+            severity: kind.row().severity,
+            message: message.into(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn error_if(self, is_error: bool) -> Self {
-        if is_error { Self { severity: "error".into(), ..self } } else { self }
+        if is_error { Self { severity: Severity::Error, ..self } } else { self }
     }
 
     pub(super) fn with_reason(self, code: &'static str) -> Self {

@@ -4,7 +4,7 @@ use super::FileStatus;
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::basics::varint::to_u64;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::node::api::cluster_query::Context;
 use crate::node::api::cluster_query::overview::{Certificate, Health};
 use crate::node::api::node_view::NodeView;
@@ -34,11 +34,11 @@ pub(super) fn check_membership(list: &mut List, node: &NodeView<'_>, cx: &Contex
     for missing in &roster.missing {
         let problem = match missing.absence {
             Absence::Dead => {
-                Problem::error("node_dead", "the node stopped responding without leaving")
+                Problem::new(Kind::NodeDead, "the node stopped responding without leaving")
                     .with_hint(DEAD_HINT)
             }
             Absence::Suspect => {
-                Problem::warning("node_suspect", "the node does not respond to probes")
+                Problem::new(Kind::NodeSuspect, "the node does not respond to probes")
                     .with_hint("check the node's load and its network")
             }
             // Each node's part has the nodes and seeds that are unreachable from there.
@@ -49,7 +49,7 @@ pub(super) fn check_membership(list: &mut List, node: &NodeView<'_>, cx: &Contex
         list.add(problem.with_time(time_ms), AffectedResource::new("node", &missing.name));
     }
     for skew in node.cluster.clocks().skews() {
-        let problem = Problem::warning("clock_skew", skew.describe())
+        let problem = Problem::new(Kind::ClockSkew, skew.describe())
             .error_if(skew.seconds.unsigned_abs() > crate::access::auth::index::CLOCK_SKEW)
             .with_hint("synchronize the clocks with NTP, because tokens depend on the time");
         // Without a majority, either clock may be the wrong one.
@@ -76,12 +76,12 @@ pub(super) fn check_health(
              revocations ({})",
             health.join_failures.join("; ")
         );
-        add(Problem::error("not_joined", message), JOIN_HINT);
+        add(Problem::new(Kind::NotJoined, message), JOIN_HINT);
     } else if !health.ready && !health.draining {
-        add(Problem::warning("node_not_ready", "the node is still starting"), JOIN_HINT);
+        add(Problem::new(Kind::NodeNotReady, "the node is still starting"), JOIN_HINT);
     }
     if health.storage_failing {
-        let problem = Problem::error("storage_failing", STORAGE_MESSAGE);
+        let problem = Problem::new(Kind::StorageFailing, STORAGE_MESSAGE);
         add(problem, STORAGE_HINT);
     }
     // Files that have never loaded are reported as `file_not_loaded` instead.
@@ -91,7 +91,7 @@ pub(super) fn check_health(
             let keys: Vec<_> = files.invalid_keys.iter().map(String::as_str).collect();
             message = format!("{message} ({})", keys.join(", "));
         }
-        add(Problem::warning("reload_failed", message), RELOAD_HINT);
+        add(Problem::new(Kind::ReloadFailed, message), RELOAD_HINT);
     }
     for Certificate { port, expires, renew_by } in health.certificates.iter().take(PORTS_MAX) {
         let renew_by = renew_by.unwrap_or(*expires);
@@ -99,7 +99,7 @@ pub(super) fn check_health(
             let state = if *expires <= unix { "has expired" } else { "expires soon" };
             let message = format!("a certificate of the {port} port {state}");
             let is_urgent = renew_by.midpoint(*expires) <= unix;
-            let problem = Problem::warning("certificate", message).error_if(is_urgent);
+            let problem = Problem::new(Kind::Certificate, message).error_if(is_urgent);
             let problem = Problem { reason: Some(port.clone().into()), ..problem };
             add(problem.with_time(expires.saturating_mul(1_000)), "renew the certificate");
         }
@@ -109,7 +109,7 @@ pub(super) fn check_health(
 /// Adds the nodes that started empty, and have not found the cluster's rules.
 pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, String>) {
     for (name, why) in nodes {
-        let problem = Problem::warning("rules_missing", why.clone()).with_hint(
+        let problem = Problem::new(Kind::RulesMissing, why.clone()).with_hint(
             "start the nodes in cluster.join and open their gossip ports, or remove the entries of \
              nodes that no longer exist; if no node has any state left, remove cluster.join here, \
              and restore a backup before you start the other nodes",
@@ -122,7 +122,7 @@ pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, Stri
 pub(super) fn check_denylists(list: &mut List, nodes: &BTreeSet<String>) {
     for name in nodes {
         let problem =
-            Problem::warning("denylist_empty", "a deny-networks-file is empty, so it bans nobody")
+            Problem::new(Kind::DenylistEmpty, "a deny-networks-file is empty, so it bans nobody")
                 .with_hint("the node's log names the file; check the program that writes it");
         list.add(problem, AffectedResource::new("node", name));
     }
@@ -131,7 +131,7 @@ pub(super) fn check_denylists(list: &mut List, nodes: &BTreeSet<String>) {
 /// Adds the nodes that cannot store the usage of tenants.
 pub(super) fn check_usage_storage(list: &mut List, nodes: &BTreeSet<String>) {
     for name in nodes {
-        let problem = Problem::error("usage_full", "the storage for the usage of tenants is full")
+        let problem = Problem::new(Kind::UsageFull, "the storage for the usage of tenants is full")
             .with_hint("delete unused tenants; new usage is lost if the node stops before then");
         list.add(problem, AffectedResource::new("node", name));
     }
@@ -146,7 +146,7 @@ pub(super) fn check_renewals(list: &mut List, all: &BTreeMap<String, FailedRenew
         if errors.len() <= CA_ERRORS_MAX {
             message.extend([": ", error]);
         }
-        let problem = Problem::warning("renewal_failing", message)
+        let problem = Problem::new(Kind::RenewalFailing, message)
             .error_if(not_after.is_none_or(|end| end <= unix))
             .with_hint("Pico keeps retrying; see pico status certificates");
         list.add(problem, AffectedResource::new("certificate", name));

@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::node::api::cluster_query::WorkerView;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ impl OldKeys {
 
     pub(super) fn check(&self, list: &mut List) {
         for endpoint in &self.0 {
-            let problem = Problem::warning("old_key", MESSAGE).with_hint(HINT);
+            let problem = Problem::new(Kind::OldKey, MESSAGE).with_hint(HINT);
             list.add(problem, AffectedResource::new("endpoint", endpoint));
         }
     }

@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::management::port::format_ranges;
 use crate::node::api::node_view::NodeView;
 
@@ -12,7 +12,7 @@ pub(super) fn check_ports(list: &mut List, node: &NodeView<'_>, unix: u64) {
         let numbers = format_ranges(numbers.iter().copied());
         let message =
             format!("the node cannot listen on the public ports {numbers:.200}: {cause:.200}");
-        let problem = Problem::error("port_unavailable", message).with_hint(
+        let problem = Problem::new(Kind::PortUnavailable, message).with_hint(
             "stop the program that uses the port, and give all nodes the same proxy.ports",
         );
         list.add(problem, AffectedResource::new("node", name));
@@ -20,7 +20,7 @@ pub(super) fn check_ports(list: &mut List, node: &NodeView<'_>, unix: u64) {
     let Some(ports) = node.ports() else { return };
     let message =
         "the sides of a partition gave the port to different endpoints or tenants, so it is closed";
-    let problem = Problem::error("port_contested", message).with_hint(
+    let problem = Problem::new(Kind::PortContested, message).with_hint(
         "assign or delete the port with pico port; pico tenant list shows who lacks ports",
     );
     for number in ports.numbers().filter(|it| ports.has_conflict(*it, node.registry(), unix)) {

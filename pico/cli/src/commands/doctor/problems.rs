@@ -4,6 +4,7 @@ use super::context::Context;
 use super::{Outcome, Problem};
 use crate::commands::admin::Session;
 use crate::commands::status::problems::{fetch, headline};
+use pico_core::internal::api::problems::{Class, Severity};
 use pico_core::internal::api::{self, Envelope};
 use std::io;
 
@@ -18,7 +19,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         return Ok(Outcome::FeatureUnused);
     };
     let is_fatal = |problem: &&api::problems::Problem| {
-        problem.severity == "error" && problem.affected.iter().any(|it| it.kind == "node")
+        problem.severity == Severity::Error && problem.affected.iter().any(|it| it.kind == "node")
     };
     if let Some(problem) = list.fields.problems.iter().find(is_fatal) {
         return Err(to_failure(&list, problem));
@@ -39,12 +40,13 @@ pub(super) fn missing_node(cx: &mut Context) -> Option<Problem> {
 
 pub(super) fn find_missing_node(admin: &mut Session) -> Option<Problem> {
     let list = fetch_list(admin).ok()??;
-    let problem = list.fields.problems.iter().find(|it| MEMBERSHIP_KINDS.contains(&&*it.kind))?;
+    let problem =
+        list.fields.problems.iter().find(|problem| problem.class() == Class::MissingNode)?;
     Some(to_failure(&list, problem))
 }
 
 /// Requests the list. Returns `None` if the node is too old to have one.
-fn fetch_list(api: &mut Session) -> io::Result<Option<List>> {
+pub(super) fn fetch_list(api: &mut Session) -> io::Result<Option<List>> {
     let json = fetch(api, None)?;
     json.map(|json| serde_json::from_str(&json).map_err(io::Error::other)).transpose()
 }
@@ -54,6 +56,3 @@ fn to_failure(list: &List, problem: &api::problems::Problem) -> Problem {
     let fix = problem.hint.as_deref().unwrap_or("see pico status");
     Problem::new(headline(problem, list.time), fix)
 }
-
-/// The kinds of problem that mean that a node is missing.
-const MEMBERSHIP_KINDS: [&str; 3] = ["node_dead", "node_suspect", "node_unreachable"];

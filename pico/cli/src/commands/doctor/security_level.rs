@@ -4,6 +4,7 @@ use super::context::Context;
 use super::{Outcome, Problem, join_with_commas};
 use crate::commands::admin::Session;
 use crate::commands::cert::shell_quote_path;
+use pico_core::internal::api::problems::Kind;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io;
@@ -41,10 +42,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 
 /// Returns why a node has never had its cluster's rules, which only level 1 tolerates.
 fn fetch_missing_rules(admin: &mut Session) -> Option<String> {
-    let list: Value = serde_json::from_str(&admin.get("/status/problems").ok()?).ok()?;
-    let problems = list["problems"].as_array()?;
-    let problem = problems.iter().find(|problem| problem["kind"] == "rules_missing")?;
-    problem["message"].as_str().map(String::from)
+    let mut problems = super::problems::fetch_list(admin).ok()??.fields.problems.into_iter();
+    Some(problems.find(|problem| problem.known_kind() == Some(Kind::RulesMissing))?.message)
 }
 
 /// The names on a running server that level 2 concerns.

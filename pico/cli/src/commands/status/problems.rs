@@ -5,8 +5,9 @@ use super::view::{self, with_protocol};
 use crate::commands::admin::Session;
 use crate::commands::table::wrap_indented;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use pico_core::Reason;
 use pico_core::internal::api::Envelope;
-use pico_core::internal::api::problems::{AffectedResource, Problem, Problems};
+use pico_core::internal::api::problems::{AffectedResource, Class, Kind, Problem, Problems};
 use pico_io::log::escape;
 use pico_io::log::units::format_seconds;
 use serde_json::{Map, Value};
@@ -58,16 +59,16 @@ pub(in crate::commands) fn headline(problem: &Problem, now: u64) -> String {
     let Problem { kind, message, total, affected, .. } = problem;
     let names = affected.iter().map(resource_name).collect::<Vec<_>>().join(", ");
     let more = format_omitted_count(total.saturating_sub(affected.len()));
-    let state = match &**kind {
-        "offline" | "stopped" | "failing" | "unhealthy" | "slow" | "degraded" | "refused" => {
-            format!(" {} {kind}", if *total == 1 { "is" } else { "are" })
-        }
-        _ => String::new(),
+    let verb = if *total == 1 { "is" } else { "are" };
+    let (state, is_past) = match problem.class() {
+        Class::Condition | Class::MissingNode => (String::new(), false),
+        Class::Event => (String::new(), true),
+        Class::State => (format!(" {verb} {kind}"), true),
     };
     let time = match problem.time_ms.map(|ms| ms / 1_000) {
         Some(at) if at <= now => format!(" ({} ago)", format_seconds(now - at)),
         // A past event has a future time only because of clock skew.
-        Some(at) if !matches!(&**kind, "offline" | "refused" | "limit_reached") => {
+        Some(at) if !is_past => {
             format!(" (in {})", format_seconds(at - now))
         }
         Some(_) | None => String::new(),
@@ -91,15 +92,16 @@ fn resource_name(
 
 /// Returns the subcommand that lists the names that a problem omits.
 fn full_list_command(problem: &Problem) -> Option<String> {
-    Some(match (&*problem.kind, problem.reason.as_deref()) {
-        _ if problem.total <= problem.affected.len() => return None,
-        ("failing" | "unhealthy" | "slow", _) | (_, Some("no_upstream")) => {
-            "top --sort state".into()
-        }
-        ("offline", Some(reason)) => format!("endpoints --offline --reason {reason}"),
-        ("refused", _) => "history".into(),
-        ("token_expiring", _) => "agents --expiring".into(),
-        ("outdated", _) => "agents --outdated".into(),
-        _ => return None,
-    })
+    if problem.total <= problem.affected.len() {
+        return None;
+    }
+    let reason = problem.reason.as_deref();
+    if reason == Some(Reason::NoUpstream.codes().code) {
+        return Some("top --sort state".into());
+    }
+    let kind = problem.known_kind()?;
+    if kind == Kind::Offline {
+        return Some(format!("endpoints --offline --reason {}", reason?));
+    }
+    kind.row().list_command.map(String::from)
 }

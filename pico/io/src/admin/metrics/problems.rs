@@ -28,7 +28,7 @@ fn write_sums(
         let Some(value) = value(problem) else { continue };
         let reason = problem.reason.as_deref().unwrap_or_default();
         let labels =
-            [("kind", &*problem.kind), ("severity", &problem.severity), ("reason", reason)];
+            [("kind", &*problem.kind), ("severity", problem.severity.name()), ("reason", reason)];
         *sums.entry(labels).or_default() += value;
     }
     let mut metric = page.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
