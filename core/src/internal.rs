@@ -138,7 +138,9 @@ pub mod link {
 /// Access rules, as they are written and as they are enforced.
 pub mod rules {
     pub use crate::access::endpoints::effective::EffectiveRule;
-    pub use crate::access::endpoints::keys::{AccessMode, InvalidRule, KEYS, Key, RuleKeys};
+    pub use crate::access::endpoints::keys::{
+        AccessMode, AgentKey, Effect, InvalidRule, KEYS, Key, RuleKeys,
+    };
     pub use crate::access::endpoints::networks::NetworkSet;
     pub use crate::access::endpoints::rule::Inheritance;
     pub use crate::access::endpoints::sanitize::{clean, clean_user};

@@ -12,3 +12,4 @@ mod spec_errors;
 mod spec_limits;
 mod spec_problems;
 mod spec_routing;
+mod spec_rules;

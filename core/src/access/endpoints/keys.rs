@@ -1,7 +1,8 @@
 //! An access rule as people write it and as the cluster stores it (`spec/access.md`).
 //!
 //! The endpoints file, the management API, `pico rule` and the agent's configuration all fill a
-//! [`RuleKeys`] through the table [`KEYS`], and then call [`RuleKeys::validate`].
+//! [`RuleKeys`] through the table [`KEYS`], and then call [`RuleKeys::validate`]. The dashboard's
+//! form is derived from the same table.
 
 use super::networks::NetworkSet;
 use super::rule::Inheritance;
@@ -78,7 +79,29 @@ pub struct Key {
     pub help: &'static str,
     /// The first version of Pico whose nodes know the key in a managed rule.
     pub(crate) since_version: [u32; 3],
+    /// The key in the agent's configuration, or `None` if only nodes can enforce it.
+    pub agent: Option<AgentKey>,
     field: Field,
+}
+
+/// A rule's key as `service.access.NAME`, and as `access.NAME` in a listener.
+#[derive(Debug)]
+pub struct AgentKey {
+    /// What the key does, which determines the listeners that can have it.
+    pub effect: Effect,
+    /// The description in the agent's help and in the configuration reference.
+    pub help: &'static str,
+}
+
+/// What a key does to the clients of a listener.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// Refuses clients of any protocol.
+    RestrictsClients,
+    /// Refuses HTTP requests, and so cannot be enforced on TCP or UDP.
+    RestrictsRequests,
+    /// Makes an exception to another key for HTTP requests.
+    ExemptsRequests,
 }
 
 #[derive(Debug)]
@@ -103,60 +126,96 @@ pub const KEYS: &[Key] = &[
         name: "networks",
         help: "Allow only these client addresses",
         since_version: [0, 1, 3],
+        agent: Some(AgentKey {
+            effect: Effect::RestrictsClients,
+            help: "Allow only clients from these networks (IP allowlist in CIDR notation)",
+        }),
         field: Field::List(&values::NETWORK_SYNTAX, |keys| &mut keys.networks),
     },
     Key {
         name: "deny-networks",
         help: "Refuse these client addresses, even if networks allows them",
         since_version: [0, 1, 4],
+        agent: Some(AgentKey {
+            effect: Effect::RestrictsClients,
+            help: "Refuse these client addresses, even if service.access.networks allows them",
+        }),
         field: Field::List(&values::NETWORK_SYNTAX, |keys| &mut keys.deny_networks),
     },
     Key {
         name: "shared-cache",
         help: "Let a CDN cache responses although networks restricts the clients",
         since_version: [0, 1, 5],
+        agent: Some(AgentKey {
+            effect: Effect::ExemptsRequests,
+            help: "Let a CDN cache responses although service.access.networks restricts the \
+                   clients",
+        }),
         field: Field::Switch(|keys| &mut keys.shared_cache),
     },
     Key {
         name: "methods",
         help: "Allow only these methods",
         since_version: [0, 1, 3],
+        agent: Some(AgentKey {
+            effect: Effect::RestrictsRequests,
+            help: "Allow only these HTTP methods",
+        }),
         field: Field::List(&values::METHOD_SYNTAX, |keys| &mut keys.methods),
     },
     Key {
         name: "paths",
         help: "Allow only these paths, such as '/hooks/*'",
         since_version: [0, 1, 3],
+        agent: Some(AgentKey {
+            effect: Effect::RestrictsRequests,
+            help: "Allow only these paths, such as /hooks/new or /hooks/*",
+        }),
         field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.paths),
     },
     Key {
         name: "allow",
         help: "Require a login as ann@example.com, '*@example.com' or group:NAME",
         since_version: [0, 1, 3],
+        agent: Some(AgentKey {
+            effect: Effect::RestrictsRequests,
+            help: "Require a browser login as one of these accounts, such as ann@example.com, \
+                   *@example.com or group:support. The server must have a login provider",
+        }),
         field: Field::List(&values::ACCOUNT_SYNTAX, |keys| &mut keys.allow),
     },
     Key {
         name: "public-paths",
         help: "Require no credentials for these paths",
         since_version: [0, 1, 3],
+        agent: Some(AgentKey {
+            effect: Effect::ExemptsRequests,
+            help: "Require no password, login or link for these paths, such as /hooks/*",
+        }),
         field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.public_paths),
     },
     Key {
         name: "cors-preflight",
         help: "Require no credentials for CORS preflight requests",
         since_version: [0, 1, 3],
+        agent: Some(AgentKey {
+            effect: Effect::ExemptsRequests,
+            help: "Pass CORS preflight requests to the service without a password, login or link",
+        }),
         field: Field::Switch(|keys| &mut keys.cors_preflight),
     },
     Key {
         name: "passthrough",
         help: "Pass TLS connections through to the service",
         since_version: [0, 1, 3],
+        agent: None,
         field: Field::Switch(|keys| &mut keys.passthrough),
     },
     Key {
         name: "inherit",
         help: "Also apply the wider rule, instead of replacing it",
         since_version: INHERIT_SINCE,
+        agent: None,
         field: Field::Switch(|keys| &mut keys.inherit),
     },
 ];
@@ -405,6 +464,11 @@ impl Key {
     /// Returns the placeholder for the key's values in help texts, or `None` for a switch.
     pub const fn placeholder(&self) -> Option<&'static str> {
         if let Field::List(syntax, _) = self.field { Some(syntax.placeholder) } else { None }
+    }
+
+    /// Returns the placeholder for one item in the agent's help, or `None` for a switch.
+    pub const fn item_placeholder(&self) -> Option<&'static str> {
+        if let Field::List(syntax, _) = self.field { Some(syntax.item_placeholder) } else { None }
     }
 
     /// Returns the error for an empty list. Ignoring the key would silently remove a restriction.

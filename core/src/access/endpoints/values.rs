@@ -11,6 +11,7 @@ use ipnet::{IpNet, Ipv4Net};
 #[derive(Debug)]
 pub(super) struct Syntax {
     pub(super) placeholder: &'static str,
+    pub(super) item_placeholder: &'static str,
     /// Returns whether a word after a separator starts a new item, given the item before it.
     starts_item: fn(&str, &str) -> bool,
     /// Checks a new item, and returns the form in which it is stored.
@@ -23,6 +24,7 @@ pub(super) struct Syntax {
 
 pub(super) const NETWORK_SYNTAX: Syntax = Syntax {
     placeholder: "CIDR,...",
+    item_placeholder: "NETWORK",
     // A netmask must be refused together with its address.
     starts_item: |_, word| !word.starts_with("255."),
     normalize: |text| {
@@ -33,6 +35,7 @@ pub(super) const NETWORK_SYNTAX: Syntax = Syntax {
 };
 pub(super) const METHOD_SYNTAX: Syntax = Syntax {
     placeholder: "METHOD,...",
+    item_placeholder: "METHOD",
     starts_item: |_, _| true,
     normalize: normalize_method,
     is_valid_stored: |text| parse_method(text).is_ok(),
@@ -43,6 +46,7 @@ pub(super) const METHOD_SYNTAX: Syntax = Syntax {
 };
 pub(super) const PATH_SYNTAX: Syntax = Syntax {
     placeholder: "PATH,...",
+    item_placeholder: "PATH",
     starts_item: |_, word| word.starts_with('/'),
     normalize: |text| parse_path_pattern(text).and(check_literal_path(text)).map(|()| text.into()),
     is_valid_stored: |text| parse_path_pattern(text).is_ok(),
@@ -50,6 +54,7 @@ pub(super) const PATH_SYNTAX: Syntax = Syntax {
 };
 pub(super) const ACCOUNT_SYNTAX: Syntax = Syntax {
     placeholder: "WHO,...",
+    item_placeholder: "ACCOUNT",
     starts_item: starts_account,
     normalize: normalize_account,
     is_valid_stored: |text| AllowList::parse([text]).is_ok(),
