@@ -1,9 +1,7 @@
 //! Agent configuration.
 
 mod access;
-mod access_rules;
 mod folder;
-mod forwarding;
 mod headers;
 mod health_check;
 mod host_header;
@@ -12,26 +10,26 @@ mod in_process;
 mod inspector;
 mod items;
 mod keys;
+mod links;
+mod listener;
+pub(super) mod listener_keys;
 mod profiles;
 mod public_ports;
 mod routes;
 mod tcp;
 mod token_origin;
 
-use access::ServiceAccess;
-pub use access_rules::ListenerAccessRules;
 pub use folder::Folder;
-use forwarding::Forwarding;
-use health_check::ServiceHealth;
 use host_header::parse_host_header;
 use http_version::HttpVersion;
-use in_process::InProcessServices;
 use inspector::InspectorSettings;
 pub use keys::KEYS;
+pub use links::PrivateLinks;
+use listener::{ConfiguredListener, ListenerSettings, Target};
+pub use listener_keys::ListenerKind;
 use profiles::show_effective_proxy;
 pub use public_ports::PublicPort;
-use routes::Routes;
-use tcp::TcpListeners;
+use routes::UnvalidatedRoute;
 pub use tcp::{parse_tcp_endpoint, parse_tcp_listener, parse_udp_listener};
 pub use token_origin::TokenOrigin;
 pub(crate) use token_origin::{Renewal, SavedLogin};
@@ -40,6 +38,7 @@ use super::empty::CONFIG_SETTING;
 use super::layers::{BrokenLists, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
+use crate::driver::in_process::Dialer;
 use crate::driver::process;
 use crate::log::{Level, Logs};
 use crate::parse::address::parse_service;
@@ -49,17 +48,15 @@ use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;
 use crate::transport::tls::{ClientTls, SuppliedTls};
 use pico_core::Limits;
-use pico_core::agent::{
-    HealthCheck, HostHeader, Listener, Options, Server, Settings, service_name,
-};
+use pico_core::agent::{HostHeader, Listener, Options, Server, Settings, service_name};
 use pico_core::endpoints::Users;
-use pico_core::internal::agent::HeaderRules;
 use pico_core::internal::login::AllowList;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The configuration of an agent.
@@ -97,29 +94,18 @@ pub struct Agent {
     /// Whether the agent connects to the server directly or through an HTTP proxy.
     #[doc(hidden)]
     pub proxy: ProxyChoice,
-    /// Default TLS settings for `https://` services. A listener can override them.
-    service_tls: ClientTls,
-    /// Default HTTP version for services. A listener can override it.
-    http_version: HttpVersion,
-    /// Default `Host` header policy for services. A listener can override it.
-    host_header: HostHeader,
-    /// Default forwarding settings for services. A listener can override them.
-    forwarding: Forwarding,
-    /// The forwarding settings of the listeners from the file, by index in `settings.listeners`.
-    listener_forwarding: BTreeMap<usize, Forwarding>,
-    /// The header rules of all services.
-    headers: HeaderRules,
-    /// The listeners' own header rules, by index in `settings.listeners`.
-    listener_headers: BTreeMap<usize, HeaderRules>,
+    /// The values of the `service` keys that a listener can override.
+    defaults: ListenerSettings,
+    /// The listeners, in the order of `settings.listeners`.
+    listeners: Vec<ConfiguredListener>,
     /// The address of the admin port, if the agent has one.
     pub(crate) admin: Option<AdminAddress>,
     /// The settings of the request inspector, which only the command line runs.
     #[doc(hidden)]
     pub inspector: InspectorSettings,
-    /// Default access rules for services. A listener can override them.
-    access: ServiceAccess,
+    /// The secrets of the listeners' private links.
     #[doc(hidden)]
-    pub gates: ListenerAccessRules,
+    pub gates: PrivateLinks,
     /// Whether the agent reports who can reach its listeners, for the screen.
     #[doc(hidden)]
     pub report_access: bool,
@@ -142,18 +128,13 @@ pub struct Agent {
     pub log_refused_keys: bool,
     /// The instance ID, if several agents of one process are to be listed as one.
     pub(crate) instance: Option<u64>,
-    /// Which listeners serve TCP, and their options.
-    tcp: TcpListeners,
+    /// The keys that the user has set and that have no effect on TCP and UDP listeners.
+    given_http_keys: Vec<String>,
     public_ports: Vec<PublicPort>,
-    pub(crate) in_process: InProcessServices,
-    /// The folders of the listeners that serve one, by index.
-    pub(crate) folders: BTreeMap<usize, Folder>,
-    /// The path routes of the listeners.
-    routes: Routes,
-    /// Default health check for services. A listener can override it.
-    health: ServiceHealth,
-    /// The health checks of the listeners that have one, by index.
-    health_checks: BTreeMap<usize, HealthCheck>,
+    /// The services in this process, by their index.
+    pub(crate) dialers: Vec<Arc<Dialer>>,
+    /// The routes from the command line, until their listener is set.
+    route_flags: Vec<UnvalidatedRoute>,
     /// HTTP Basic authentication users, keyed by file so that each file is read only once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
     broken_lists: BrokenLists,
@@ -217,13 +198,11 @@ impl Agent {
             .iter()
             .any(|guard| is_access_restriction(&guard.key) || guard.key == CONFIG_SETTING);
         agent.add_listener_items(&layers, runnable, &mut errors);
-        agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
+        agent.given_http_keys.extend(tcp::given_http_keys(&layers));
         if runnable {
-            agent
-                .tcp
-                .reject_unused_keys(layers.listeners.len())
-                .into_iter()
-                .for_each(|why| errors.add(why));
+            for why in agent.unused_key_errors(layers.listeners.len()) {
+                errors.add(why);
+            }
         }
         agent.supplied_tls.clone_from(&layers.supplied_tls);
         agent.validate(&mut errors);
@@ -249,7 +228,7 @@ impl Agent {
     pub(crate) fn override_keys(&mut self, sources: Sources) -> Result<(), Refusal> {
         let mut errors = ConfigErrors::default();
         let layers = KEYS.load(self, sources, &mut errors);
-        self.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
+        self.given_http_keys.extend(tcp::given_http_keys(&layers));
         errors.finish()
     }
 
@@ -257,54 +236,29 @@ impl Agent {
     #[doc(hidden)]
     pub fn set_only_listener(&mut self, listener: Listener, tls: bool) -> Result<(), Refusal> {
         self.clear_listeners();
-        if let Some(name) = self.http_version.layer4_name() {
+        if let Some(name) = self.defaults.protocol.layer4_name() {
             let kind = name.to_uppercase();
             return Err(Refusal(format!(
                 "service.protocol: use pico agent {name} for a {kind} service"
             )));
         }
-        if let Some(unused) = self.tcp.reject_unused_keys(1).pop() {
+        if let Some(unused) = self.unused_key_errors(1).pop() {
             return Err(Refusal(unused));
         }
-        self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
-        let access = self.access.clone();
-        (access.check_link_lifetime())
-            .and_then(|()| self.apply_http_access(&access, &listener.endpoint))
+        let mut settings = self.defaults.clone();
+        let rule = (settings.access.check_link_lifetime())
+            .and_then(|()| self.compile_http_rule(&mut settings.access, &listener.endpoint))
             .map_err(|why| Refusal(format!("service.access.{why}")))?;
-        if !tls && !self.routes.has_https_flag_route() && self.service_tls != ClientTls::default() {
+        if !tls && !self.has_https_route_flag() && settings.tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
-        let tls = tls.then(|| self.service_tls.clone());
-        let with_key = |why: String| format!("service.tls.{why}");
-        self.add_listener(
-            Listener { host_header: self.host_header.clone(), ..listener },
-            tls,
-            self.http_version,
-        )
-        .map_err(|wrong| Refusal(wrong.into_iter().map(with_key).collect::<Vec<_>>().join("\n")))?;
+        let listener = Listener { host_header: settings.host_header.clone(), ..listener };
+        let target = if tls { Target::Https } else { Target::Http };
+        self.add_listener(listener, target, settings, rule).map_err(|wrong| {
+            let lines: Vec<_> = wrong.iter().map(|why| format!("service.tls.{why}")).collect();
+            Refusal(lines.join("\n"))
+        })?;
         self.apply_route_flags()
-    }
-
-    fn clear_listeners(&mut self) {
-        let has_rules = self.settings.service_rules.iter().any(Option::is_some);
-        if has_rules || self.tcp.has_private() || !self.gates.is_empty() {
-            let why = "this command ignores the file's listeners, including their own access keys; \
-                       only service.access applies. To run the listeners, use pico agent start";
-            self.warnings.push(why.into());
-        }
-        self.settings.listeners.clear();
-        self.settings.service_wires.clear();
-        self.settings.service_protocols.clear();
-        self.settings.service_rules.clear();
-        self.gates = ListenerAccessRules::default();
-        self.listener_forwarding.clear();
-        self.listener_headers.clear();
-        self.tcp.clear();
-        self.public_ports.clear();
-        self.in_process = InProcessServices::default();
-        self.folders.clear();
-        self.routes.clear();
-        self.health_checks.clear();
     }
 
     /// Returns the options of the agent's state machine.
@@ -318,24 +272,9 @@ impl Agent {
         options.machine = self.machine;
         options.report_gateways = self.report_gateways;
         options.log_refused_keys = self.log_refused_keys;
-        (options.report_access, options.prefer_protected_agents) =
-            (self.report_access, self.password_wins);
-        for (index, listener) in options.listeners.iter_mut().enumerate() {
-            listener.health_check = self.health_checks.get(&index).cloned();
-            listener.tcp = self.tcp.get(index, listener);
-            listener.rule = self.gates.complete_rule(index, listener.rule.take());
-            listener.has_ignored_guard = self.has_ignored_guard;
-            listener.in_process = self.in_process.by_listener.get(&index).cloned();
-            self.listener_forwarding
-                .get(&index)
-                .unwrap_or(&self.forwarding)
-                .apply_to_listener(listener);
-            listener.routes = self.routes.options(index);
-            self.apply_headers(index, listener);
-            if let Some(folder) = self.folders.get(&index) {
-                folder.apply_to_listener(listener);
-            }
-        }
+        options.report_access = self.report_access;
+        options.prefer_protected_agents = self.password_wins;
+        self.complete_listeners(&mut options.listeners);
         options
     }
 
@@ -344,21 +283,24 @@ impl Agent {
     pub fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
         let listeners = self.settings.listeners.iter().map(|listener| &listener.service);
-        let routes =
-            self.routes.iter().map(|route| (&route.backend.service, &route.backend.transport));
+        let backends = || self.routes().map(|route| &route.options.backend);
+        let routes = backends().map(|backend| (&backend.service, &backend.transport));
         for (service, transport) in listeners.zip(&self.settings.service_wires).chain(routes) {
             if self.tls_profile_for(*transport).is_some_and(|profile| profile.config.tls.insecure) {
                 all.push(Warning::VerificationDisabled(service_name(service, *transport)));
             }
         }
-        let has_rules = self.routes.iter().any(|route| !route.backend.headers.is_empty());
-        if has_rules || !self.headers.is_empty() || !self.listener_headers.is_empty() {
+        let own_headers = self.listeners.iter().map(|listener| &listener.settings.headers);
+        let route_headers = backends().map(|backend| &backend.headers);
+        let mut headers = own_headers.chain(route_headers).chain([&self.defaults.headers]);
+        if headers.any(|rules| !rules.is_empty()) {
             let listeners = self.options().listeners;
             // Listeners and routes inherit rules, so the same warning can occur many times.
             let texts: BTreeSet<_> = listeners.iter().flat_map(headers::warnings).collect();
             all.extend(texts.into_iter().map(Warning::Setting));
         }
-        let folders = self.folders.values().chain(self.routes.folders());
+        let folders = self.listeners.iter().filter_map(ConfiguredListener::folder);
+        let folders = folders.chain(self.routes().filter_map(|route| route.folder.as_ref()));
         all.extend(folders.filter_map(Folder::warning).map(Warning::Setting));
         if let ProxyChoice::Unusable(variable, why) = &self.proxy {
             all.push(Warning::ProxyUnusable((*variable).to_owned(), why.clone()));
@@ -377,21 +319,6 @@ impl Agent {
     #[doc(hidden)]
     pub fn tenant_api(&self) -> Option<(String, ClientTls, ProxyUrl)> {
         Some((self.tenant_api.clone()?, self.tls.clone(), self.proxy_url.clone()))
-    }
-
-    /// Adds a listener. The agent connects to its service over TLS if `tls` is set.
-    pub(crate) fn add_listener(
-        &mut self,
-        listener: Listener,
-        tls: Option<ClientTls>,
-        http_version: HttpVersion,
-    ) -> Result<(), Vec<String>> {
-        let (transport, http2) =
-            self.add_service_transports(tls, &listener.service, &listener.host_header)?;
-        self.settings.listeners.push(listener);
-        self.settings.service_wires.push(transport);
-        self.settings.service_protocols.push(http_version.to_protocol(http2));
-        Ok(())
     }
 
     /// Reads the token file and validates constraints that involve several keys.
@@ -439,13 +366,8 @@ impl Default for Agent {
             supplied_tls: SuppliedTls::default(),
             proxy_url: ProxyUrl::default(),
             proxy: ProxyChoice::default(),
-            service_tls: ClientTls::default(),
-            http_version: HttpVersion::default(),
-            host_header: HostHeader::Keep,
-            forwarding: Forwarding::default(),
-            listener_forwarding: BTreeMap::new(),
-            headers: HeaderRules::default(),
-            listener_headers: BTreeMap::new(),
+            defaults: ListenerSettings::default(),
+            listeners: Vec::new(),
             admin: None,
             inspector: InspectorSettings::default(),
             warnings: Vec::new(),
@@ -460,15 +382,11 @@ impl Default for Agent {
             report_gateways: false,
             log_refused_keys: false,
             instance: None,
-            access: ServiceAccess::default(),
-            gates: ListenerAccessRules::default(),
-            tcp: TcpListeners::default(),
+            gates: PrivateLinks::default(),
+            given_http_keys: Vec::new(),
             public_ports: Vec::new(),
-            in_process: InProcessServices::default(),
-            folders: BTreeMap::new(),
-            routes: Routes::default(),
-            health: ServiceHealth::default(),
-            health_checks: BTreeMap::new(),
+            dialers: Vec::new(),
+            route_flags: Vec::new(),
             users: BTreeMap::new(),
             broken_lists: BrokenLists::Fail,
             broken_users: BTreeMap::new(),

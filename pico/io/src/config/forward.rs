@@ -244,8 +244,7 @@ fn parse_listener_item(
             );
         }
     }
-    let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
-    let (endpoint, addr) = (endpoint?, addr?);
+    let [endpoint, addr] = item.require_endpoint_and_addr(errors)?;
     let id = item.parse_value(endpoint, errors, parse_tcp_endpoint);
     id.zip(item.parse_value(addr, errors, parse_local_addresses))
 }

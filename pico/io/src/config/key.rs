@@ -5,6 +5,7 @@ use crate::parse::invite::{MISPLACED_MESSAGE, contains_invite};
 use std::path::Path;
 
 /// The definition of one configuration key for the settings type `S`.
+#[derive(Clone)]
 pub(crate) struct Key<S> {
     /// The dotted name, such as `proxy.bind-addr`.
     pub(super) name: &'static str,
@@ -25,8 +26,14 @@ pub(crate) struct Key<S> {
     pub(super) default: &'static str,
     /// The description shown in `--help` and in the configuration reference.
     pub(super) help: &'static str,
-    /// Parses a value and stores it in the settings. The error describes the expected format.
-    pub(super) set: Setter<S>,
+    parser: Parser<S>,
+}
+
+#[derive(Clone)]
+enum Parser<S> {
+    Own(Setter<S>),
+    /// A function that several keys share, and that also takes the key's name.
+    Shared(SharedSetter<S>),
 }
 
 /// A [`Key`] without its parser.
@@ -52,18 +59,27 @@ impl Declaration {
     }
 
     pub(super) const fn set<S>(self, set: Setter<S>) -> Key<S> {
+        self.with_parser(Parser::Own(set))
+    }
+
+    pub(super) const fn set_by_name<S>(self, set: SharedSetter<S>) -> Key<S> {
+        self.with_parser(Parser::Shared(set))
+    }
+
+    const fn with_parser<S>(self, parser: Parser<S>) -> Key<S> {
         assert!(!self.help.is_empty(), "every key needs a description");
         Key {
             name: self.name,
             value_syntax: self.value_syntax,
             default: self.default,
             help: self.help,
-            set,
+            parser,
         }
     }
 }
 
-type Setter<S> = fn(&mut S, &str) -> Result<(), String>;
+pub(super) type Setter<S> = fn(&mut S, &str) -> Result<(), String>;
+type SharedSetter<S> = fn(&mut S, &str, &str) -> Result<(), String>;
 
 /// Whether a command opens the files that its configuration names, which must then exist.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -96,19 +112,21 @@ impl<S> Key<S> {
     pub(super) const fn log_format(set: Setter<S>) -> Self {
         let help = "Format of the log on standard error. auto selects text on a terminal and json \
                     otherwise";
-        Self { name: "log.format", value_syntax: "auto|text|json", default: "auto", help, set }
+        key("log.format", "auto|text|json", "auto").help(help).set(set)
     }
 
     /// Defines the key `name`, which selects the HTTP proxy for the connection to the server.
     pub(super) const fn proxy_url(name: &'static str, set: Setter<S>) -> Self {
         let help = "HTTP proxy through which to connect to the server, or off. Overrides the \
                     https_proxy environment variable";
-        Self {
-            name,
-            value_syntax: "URL",
-            default: "(the https_proxy environment variable)",
-            help,
-            set,
+        key(name, "URL", "(the https_proxy environment variable)").help(help).set(set)
+    }
+
+    /// Parses a value and stores it in the settings. The error describes the expected format.
+    pub(super) fn set(&self, settings: &mut S, text: &str) -> Result<(), String> {
+        match self.parser {
+            Parser::Own(set) => set(settings, text),
+            Parser::Shared(set) => set(settings, self.name, text),
         }
     }
 
@@ -264,16 +282,16 @@ mod tests {
                 continue;
             }
             let mut settings = S::default();
-            assert_eq!((key.set)(&mut settings, key.default), Ok(()), "{}", key.name);
+            assert_eq!(key.set(&mut settings, key.default), Ok(()), "{}", key.name);
             assert_eq!(format!("{settings:?}"), untouched, "{}", key.name);
         }
         for key in keys.iter().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
             for other in sample_values(key.value_syntax.trim_end_matches(['!', '^', '?'])) {
                 let mut settings = S::default();
-                assert_eq!((key.set)(&mut settings, other), Ok(()), "{} {other}", key.name);
+                assert_eq!(key.set(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;
-                assert_eq!((key.set)(&mut settings, key.default), Ok(()), "{}", key.name);
+                assert_eq!(key.set(&mut settings, key.default), Ok(()), "{}", key.name);
                 assert_eq!(format!("{settings:?}"), untouched, "{} after {other}", key.name);
             }
             assert!(changed, "{} changes nothing", key.name);
@@ -290,7 +308,7 @@ mod tests {
             for word in sample_values(key.placeholder()).into_iter().filter(|it| *it != "HOST") {
                 let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
                     let mut settings = S::default();
-                    assert_eq!((key.set)(&mut settings, &text), Ok(()), "{}", key.name);
+                    assert_eq!(key.set(&mut settings, &text), Ok(()), "{}", key.name);
                     format!("{settings:?}")
                 });
                 assert_eq!(lower, upper, "{}", key.name);

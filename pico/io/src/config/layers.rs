@@ -232,7 +232,7 @@ impl<S> Keys<S> {
             let Some(mut given) = sources.overrides.remove(key.name) else { continue };
             // A list from a flag or variable replaces the list from the file.
             if key.is_list() {
-                errors.ok_or_record((key.set)(settings, ""));
+                errors.ok_or_record(key.set(settings, ""));
             }
             for text in &mut given.values {
                 key.expand_home(text);
@@ -242,7 +242,7 @@ impl<S> Keys<S> {
                          security setting"
                         .into())
                 } else {
-                    key.precheck_value(text, sources.files).and_then(|()| (key.set)(settings, text))
+                    key.precheck_value(text, sources.files).and_then(|()| key.set(settings, text))
                 };
                 errors.ok_or_record(applied.map_err(|why| format!("{}: {why}", given.source)));
             }
@@ -284,8 +284,7 @@ impl<S> Keys<S> {
         S: Default,
     {
         let key = self.find(name).ok_or_else(|| self.unknown_key_error(name))?;
-        key.precheck_value(text, InputFiles::Opened)
-            .and_then(|()| (key.set)(&mut S::default(), text))
+        key.precheck_value(text, InputFiles::Opened).and_then(|()| key.set(&mut S::default(), text))
     }
 
     /// Completes `layers.blank`, which so far has the keys without any value in the file.
@@ -356,7 +355,7 @@ impl<S> Keys<S> {
             }
             match key
                 .precheck_value(&entry.text, files)
-                .and_then(|()| (key.set)(settings, &entry.text))
+                .and_then(|()| key.set(settings, &entry.text))
             {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to

@@ -27,6 +27,21 @@ impl ListenerItem {
         )
     }
 
+    /// Returns the entries of `endpoint` and `addr`, or reports each that is missing.
+    pub(super) fn require_endpoint_and_addr(
+        &self,
+        errors: &mut ConfigErrors,
+    ) -> Option<[&Entry; 2]> {
+        let endpoint = self.require("endpoint", errors);
+        let addr = self.require("addr", errors);
+        Some([endpoint?, addr?])
+    }
+
+    /// Returns the first entry of a key that does not count as unset.
+    pub(super) fn first_value(&self, name: &str) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.name == name && !entry.expands_to_empty)
+    }
+
     /// Parses the value of an entry, or reports why the value is invalid.
     pub(super) fn parse_value<T>(
         &self,
@@ -35,6 +50,11 @@ impl ListenerItem {
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
         errors.ok_or_record(parse(&entry.text).map_err(|why| self.value_error(entry, why)))
+    }
+
+    /// Formats an error about the whole item. `prefix` completes the key with which `why` starts.
+    pub(super) fn error(&self, prefix: &str, why: &str) -> String {
+        format!("{}: {prefix}{why}", self.location(self.position))
     }
 
     /// Formats an error about the value of an entry.

@@ -36,7 +36,7 @@ pub use crate::log::warning::Warning;
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use crate::sys::private::create as create_private;
 pub use agent::{
-    AdminAddress, Folder, ListenerAccessRules, parse_listener, parse_tcp_listener,
+    AdminAddress, Folder, ListenerKind, PrivateLinks, parse_listener, parse_tcp_listener,
     parse_udp_listener, read_token,
 };
 pub use agent::{Agent, PublicPort, TokenOrigin};

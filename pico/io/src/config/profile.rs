@@ -265,7 +265,7 @@ impl<S> Keys<S> {
         {
             let key = self.find(&format!("{prefix}{key}")).filter(|key| !layers.is_given(key.name));
             let Some((key, text)) = key.zip(text) else { continue };
-            errors.ok_or_record((key.set)(settings, &text).map_err(|why| format!("{from}: {why}")));
+            errors.ok_or_record(key.set(settings, &text).map_err(|why| format!("{from}: {why}")));
             let given =
                 Assignment { values: vec![text], source: from.clone(), locations: Vec::new() };
             layers.assignments.insert(key.name, given);

@@ -1,5 +1,6 @@
 //! Generates the configuration reference (`spec/configuration.md`) from the key tables.
 
+use super::agent::listener_keys::{ListenerKey, ListenerKind, Scope, Section};
 use super::key::{Key, Keys};
 use super::{AGENT_KEYS, FORWARD_KEYS, SERVER_KEYS};
 use std::fmt::Write as _;
@@ -9,7 +10,7 @@ pub fn reference() -> String {
     let mut page = INTRODUCTION.to_owned();
     write_section(&mut page, "pico server", &SERVER_KEYS);
     write_section(&mut page, "pico agent", &AGENT_KEYS);
-    page.push_str(LISTENERS);
+    write_listeners(&mut page);
     write_section(&mut page, "pico forward", &FORWARD_KEYS);
     page.push_str(LOCAL_PORTS);
     #[cfg(unix)]
@@ -59,7 +60,7 @@ fn write_table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<
 /// Returns the valid range of a numeric key, if it has one. The range is extracted from the error
 /// message that the key's parser returns for zero.
 fn valid_range<S: Default>(key: &Key<S>) -> Option<String> {
-    let error_for = |zero| (key.set)(&mut S::default(), zero).err();
+    let error_for = |zero| key.set(&mut S::default(), zero).err();
     let message = match key.placeholder().trim_end_matches("|off") {
         "DURATION" => {
             let or_off = if error_for("off").is_none() { " or `off`" } else { "" };
@@ -71,6 +72,75 @@ fn valid_range<S: Default>(key: &Key<S>) -> Option<String> {
     };
     let from = message.find(|c: char| c.is_ascii_digit())?;
     message[from..].split(',').next().map(str::to_owned)
+}
+
+/// Writes the table of a listener's keys, in which the keys of most sections share one row.
+fn write_listeners(page: &mut String) {
+    use ListenerKind::{Tcp, Udp};
+    use Section::{Access, Forwarding, Headers, Health, Tls};
+    let keys = ListenerKey::agent_wide;
+    let [forwarding, headers, health, access, tls] =
+        [Forwarding, Headers, Health, Access, Tls].map(|section| list(keys(section), ""));
+    let forwarding_defaults = list(keys(Forwarding), "service.");
+    let in_routes = list(keys(Forwarding).filter(|key| key.has_scope(Scope::Route)), "");
+    let own_keys = || ListenerKey::all().filter(|key| !key.has_scope(Scope::Agent));
+    let folder_rows = listener_rows(own_keys().filter(|key| key.applies_to(ListenerKind::Folder)));
+    let other_rows = listener_rows(own_keys().filter(|key| !key.applies_to(ListenerKind::Folder)));
+    let shared_keys = || keys(Access).chain(own_keys()).chain(keys(Forwarding));
+    let mut udp = list(shared_keys().filter(|key| key.applies_to(Udp)), "");
+    if let Some(comma) = udp.rfind(',') {
+        udp.replace_range(comma..=comma, " and");
+    }
+    let tcp = list(shared_keys().filter(|key| key.applies_to(Tcp) && !key.applies_to(Udp)), "");
+    let _ = write!(
+        page,
+        "
+### Listeners
+
+In the configuration file, `listeners` is a list. Each item exposes one service as an endpoint:
+
+| key | value | default | description |
+| --- | --- | --- | --- |
+| `endpoint` | `ENDPOINT` | | Endpoint name that clients use to reach the service |
+| `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, an http:// or https:// URL, \
+unix:PATH, or the path of a [folder](folder.md) |
+| `routes` | a list | | Paths that other services handle. Each \
+[route](agent.md#path-routes) has a `path` and an `addr`, and optionally `strip-prefix`, `spa`, \
+`host-header`, {in_routes}, `protocol`, header rules and the `tls` keys |
+{folder_rows}\
+| `host-header` | `keep\\|rewrite\\|HOST` | `service.host-header` | `Host` header to send to this \
+service |
+| {forwarding} | same as in `service` | {forwarding_defaults} | Forwarding options for this \
+service only |
+| {headers} | a mapping | same as in `service` | [Header rules](agent.md#header-rules) |
+| `protocol` | `auto\\|http1\\|h2c\\|h2\\|tcp\\|udp` | `service.protocol` | Protocol to use with this \
+service. A `tcp://` or `udp://` address implies it. A UDP listener has only {udp}, and a TCP \
+listener also `proxy-protocol`, {tcp} and the health check |
+| `proxy-protocol` | `off\\|v1\\|v2` | `service.proxy-protocol` | PROXY protocol header to send to \
+this TCP service |
+{other_rows}\
+| {health} | same as in `service` | `service.health-check` and so on | Health check for this \
+service only |
+| {access} | same as in `service.access` | `service.access` | Access control for this service only |
+| {tls} | same as in `service.tls` | `service.tls` | TLS options for this service only |
+"
+    );
+}
+
+/// Lists the names of keys as code, each with `prefix`.
+fn list(keys: impl Iterator<Item = &'static ListenerKey>, prefix: &str) -> String {
+    let names: Vec<_> = keys.map(|key| format!("`{prefix}{}`", key.name())).collect();
+    names.join(", ")
+}
+
+/// Returns a table row for each key.
+fn listener_rows(keys: impl Iterator<Item = &'static ListenerKey>) -> String {
+    let mut rows = String::new();
+    for ListenerKey { key, .. } in keys {
+        let value = key.placeholder().replace('|', "\\|");
+        let _ = writeln!(rows, "| `{}` | `{value}` | `{}` | {} |", key.name, key.default, key.help);
+    }
+    rows
 }
 
 const INTRODUCTION: &str = "\
@@ -188,44 +258,4 @@ In the configuration file, `listeners` is a list. Each item opens one local port
 | --- | --- | --- |
 | `endpoint` | `ENDPOINT` | Name of the TCP endpoint |
 | `addr` | `PORT` or `HOST:PORT` | Address to listen on. A port alone means `127.0.0.1` |
-";
-
-const LISTENERS: &str = "
-### Listeners
-
-In the configuration file, `listeners` is a list. Each item exposes one service as an endpoint:
-
-| key | value | default | description |
-| --- | --- | --- | --- |
-| `endpoint` | `ENDPOINT` | | Endpoint name that clients use to reach the service |
-| `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, an http:// or https:// URL, unix:PATH, or the path of a [folder](folder.md) |
-| `routes` | a list | | Paths that other services handle. Each \
-[route](agent.md#path-routes) has a `path` and an `addr`, and optionally `strip-prefix`, `spa`, \
-`host-header`, `forwarded-host`, `retry-for`, `protocol`, header rules and the `tls` keys |
-| `spa` | `true\\|false` | `false` | Serve a folder's `index.html` for the pages of a \
-[single-page app](folder.md#missing-files) |
-| `host-header` | `keep\\|rewrite\\|HOST` | `service.host-header` | `Host` header to send to this \
-service |
-| `forwarded-host`, `retry-for` | same as in `service` | `service.forwarded-host`, \
-`service.retry-for` | Forwarding options for this service only |
-| `request-headers`, `response-headers` | a mapping | same as in `service` | \
-[Header rules](agent.md#header-rules) |
-| `protocol` | `auto\\|http1\\|h2c\\|h2\\|tcp\\|udp` | `service.protocol` | Protocol to use with this \
-service. A `tcp://` or `udp://` address implies it. A UDP listener has only \
-`access.networks`, `access.deny-networks`, `public-port` and `retry-for`, and a TCP listener also \
-`proxy-protocol`, `access.private` and the health check |
-| `proxy-protocol` | `off\\|v1\\|v2` | `service.proxy-protocol` | PROXY protocol header to send to \
-this TCP service |
-| `public-port` | `true\\|false\\|NUMBER` | `false` | Request a public port for this TCP or UDP \
-listener, as `--public-port` does |
-| `health-check`, `health-check-interval`, `health-check-timeout`, `health-check-failures`, \
-`health-check-successes` | same as in `service` | `service.health-check` and so on | Health check \
-for this service only |
-| `access.methods`, `access.paths`, `access.networks`, `access.deny-networks`, \
-`access.users-file`, `access.private`, \
-`access.link-lifetime`, `access.allow`, `access.public-paths`, `access.cors-preflight`, \
-`access.shared-cache` | same as in \
-`service.access` | `service.access` | Access control for this service only |
-| `tls.root-cas`, `tls.cert`, `tls.key`, `tls.server-name`, `tls.insecure-skip-verify` | same as \
-in `service.tls` | `service.tls` | TLS options for this service only |
 ";

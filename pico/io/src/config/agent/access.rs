@@ -1,6 +1,8 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
 use super::Agent;
+use super::listener::ListenerRule;
+use super::listener_keys::{ListenerKey, Section};
 use crate::config::endpoints::closed_warning;
 use crate::config::layers::BrokenLists;
 use crate::config::listener_item::ListenerItem;
@@ -37,19 +39,19 @@ impl Agent {
         mut values: impl Iterator<Item = &'a str>,
     ) -> Result<(), String> {
         let listed = Key::find(key);
-        listed.inspect(|key| key.unset(&mut self.access.keys));
+        listed.inspect(|key| key.unset(&mut self.defaults.access.keys));
         values.try_for_each(|text| match listed {
-            Some(key) => key.set(&mut self.access.keys, text),
-            None => self.access.set(key, text),
+            Some(key) => key.set(&mut self.defaults.access.keys, text),
+            None => self.defaults.access.set(key, text),
         })
     }
 
-    /// Applies `access` to the HTTP listener that is added next. An error starts with its key.
-    pub(super) fn apply_http_access(
+    /// Like [`Self::compile_rule`], for an HTTP listener.
+    pub(super) fn compile_http_rule(
         &mut self,
-        access: &ServiceAccess,
+        access: &mut ServiceAccess,
         endpoint: &EndpointId,
-    ) -> Result<(), String> {
+    ) -> Result<ListenerRule, String> {
         let conflict = match (access.private, access.is_set("allow"), access.is_set("users-file")) {
             (true, true, _) => "private: conflicts with access.allow (--allow)",
             (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
@@ -59,19 +61,20 @@ impl Agent {
                     self.warnings.push(format!("{endpoint}: access.{NEEDS_AUTHENTICATION}"));
                 }
                 let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
-                return self.set_access_rule(access, endpoint, link);
+                return self.compile_rule(access, endpoint, link);
             }
         };
         Err(format!("{conflict}; set only one of them"))
     }
 
-    /// Gives the listener that is added next its rule, and a private link with the lifetime `link`.
-    pub(super) fn set_access_rule(
+    /// Returns a listener's rule, with a private link of the lifetime `link`. The lists, which can
+    /// be long, move from `access` into the rule. An error starts with its key.
+    pub(super) fn compile_rule(
         &mut self,
-        access: &ServiceAccess,
+        access: &mut ServiceAccess,
         endpoint: &EndpointId,
         link: Option<Duration>,
-    ) -> Result<(), String> {
+    ) -> Result<ListenerRule, String> {
         if let Some(file) = access.users_file.as_ref().filter(|it| !self.users.contains_key(*it)) {
             let users = match read_users_file(file).map_err(|why| format!("users-file: {why}")) {
                 Err(why) if self.broken_lists == BrokenLists::CloseEndpoints => {
@@ -85,24 +88,23 @@ impl Agent {
         }
         let users = access.users_file.as_ref().and_then(|file| self.users.get(file));
         let users = users.or(access.users.as_ref()).cloned();
-        let mut keys = access.keys.clone();
+        let has_login = access.is_set("allow");
+        let mut keys = std::mem::take(&mut access.keys);
         let warnings = KEYS.iter().flat_map(|key| key.warnings(&mut keys));
         self.warnings.extend(warnings.map(|why| format!("{endpoint}: access.{why}")));
         let rule = keys.validate(endpoint.into(), users.is_some(), false);
         let mut rule = rule.map_err(|why| why.to_string())?;
-        if !access.is_set("allow") {
+        if !has_login {
             rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
         }
-        let released = self.gates.add(self.settings.listeners.len(), rule, link)?;
-        self.settings.service_rules.push(released);
-        Ok(())
+        self.gates.add_rule(rule, link)
     }
 
     /// Requires HTTP Basic authentication for the listener that is set next, and accepts
     /// `credentials`, as `user:password`. The error never quotes them.
     #[doc(hidden)]
     pub fn add_user(&mut self, credentials: &str) -> Result<(), String> {
-        if self.access.users_file.is_some() {
+        if self.defaults.access.users_file.is_some() {
             return Err("conflicts with service.access.users-file; set only one of them".into());
         }
         // Quotes are usually a mistake, but can be part of a password.
@@ -113,7 +115,7 @@ impl Agent {
                 .ok_or("expected a user name and a password, as USER:PASSWORD")?;
             // The prefix keeps a password that starts with `$` from being read as a hash.
             let line = format!("{name}:{{PLAIN}}{password}");
-            add_user(self.access.users.get_or_insert_default(), &line)
+            add_user(self.defaults.access.users.get_or_insert_default(), &line)
                 .map_err(|why| why.to_string())?;
         }
         Ok(())
@@ -155,7 +157,10 @@ impl ServiceAccess {
 
     /// Returns the first key that is set and that only HTTP requests can be checked against.
     pub(super) fn first_http_only_key(&self) -> Option<&'static str> {
-        ["methods", "paths", "users-file", "allow"].into_iter().find(|key| self.is_set(key))
+        ListenerKey::agent_wide(Section::Access)
+            .filter(|row| row.is_http_only() && row.key.is_security_setting())
+            .filter_map(|row| row.name().strip_prefix("access."))
+            .find(|name| self.is_set(name))
     }
 
     /// Rejects a lifetime that suggests a private link although the only listener has none.

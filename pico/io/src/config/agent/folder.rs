@@ -1,16 +1,14 @@
 //! Listeners that serve a local folder (`spec/folder.md`).
 
-use super::{Agent, HttpVersion, KEYS};
-use crate::config::listener_item::ListenerItem;
-use crate::config::value::flag;
-use crate::config::{ConfigErrors, Refusal};
+use super::listener::Target;
+use super::{Agent, HttpVersion};
+use crate::config::Refusal;
 use crate::folder::Site;
 use crate::log;
 use crate::parse::address::parse_service;
 use crate::parse::file_name::expand_home;
-use crate::parse::yaml::Entry;
-use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service};
-use pico_core::internal::agent::{ForwardedHost, InProcess};
+use pico_core::agent::Listener;
+use pico_core::internal::agent::InProcess;
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -101,22 +99,15 @@ impl Folder {
     pub(super) fn service(&self) -> InProcess {
         InProcess { index: self.service_index, name: self.name.clone() }
     }
-
-    /// Makes a listener's options name this folder.
-    pub(super) fn apply_to_listener(&self, listener: &mut ListenerOptions) {
-        listener.in_process = Some(self.service());
-        (listener.tcp, listener.health_check) = (None, None);
-        (listener.host_header, listener.forwarded_host) = (HostHeader::Keep, ForwardedHost::Public);
-    }
 }
 
 impl Agent {
     /// Replaces all listeners with one that serves `folder`. `listener` has a placeholder service.
     #[doc(hidden)]
     pub fn set_only_folder(&mut self, listener: Listener, folder: Folder) -> Result<(), Refusal> {
-        self.http_version = HttpVersion::Http1;
+        self.defaults.protocol = HttpVersion::Http1;
         self.set_only_listener(listener, false)?;
-        self.folders.insert(0, folder);
+        self.listeners[0].target = Target::Folder(folder);
         Ok(())
     }
 
@@ -124,58 +115,20 @@ impl Agent {
     #[doc(hidden)]
     pub fn set_spa(&mut self) -> Result<(), Refusal> {
         let why = "--spa requires a folder as SERVICE; for a route, write --route /app=./dist,spa";
-        self.folders.get_mut(&0).ok_or_else(|| Refusal(why.into()))?.site.spa = true;
+        let target = self.listeners.first_mut().map(|listener| &mut listener.target);
+        let Some(Target::Folder(folder)) = target else { return Err(Refusal(why.into())) };
+        folder.site.spa = true;
         Ok(())
     }
 
     /// Iterates over the folders of all listeners and routes.
     pub(crate) fn folders_mut(&mut self) -> impl Iterator<Item = &mut Folder> {
-        self.folders.values_mut().chain(self.routes.folders_mut())
-    }
-
-    /// Adds a folder from the `listeners` list, whose path is `addr`. Unless it is invalid, returns
-    /// a listener whose service identifies the folder.
-    pub(super) fn add_folder_item(
-        &mut self,
-        (item, addr): (&ListenerItem, &Entry),
-        errors: &mut ConfigErrors,
-    ) -> Option<Listener> {
-        let mut spa = false;
-        for entry in &item.entries {
-            match entry.name.as_str() {
-                "spa" if !entry.expands_to_empty => {
-                    spa = item.parse_value(entry, errors, flag).unwrap_or(spa);
-                }
-                name if super::routes::is_route_key(name)
-                    || super::headers::is_header_key(name) => {}
-                name if !KEYS.is_listener_key(name) => {
-                    errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener));
-                }
-                "endpoint" | "addr" => {}
-                name if name.starts_with("access.") || entry.expands_to_empty => {}
-                _ => errors.add(item.value_error(entry, "does not apply to a folder")),
-            }
-        }
-        let folder = item.parse_value(addr, errors, Folder::parse);
-        let id =
-            item.parse_value(item.require("endpoint", errors)?, errors, super::parse_endpoint_id)?;
-        let mut folder = folder?;
-        folder.site.spa = spa;
-        let mut access = self.access.clone();
-        errors.ok_or_record(access.apply_listener_overrides(item));
-        let guarded = self.apply_http_access(&access, &id);
-        errors.ok_or_record(
-            guarded.map_err(|why| format!("{}: access.{why}", item.location(item.position))),
-        )?;
-        let listener =
-            errors.ok_or_record(Self::in_process_listener(id.as_str()).map_err(|why| why.0))?;
-        let service = Service { host: folder.name.clone(), port: 0 };
-        self.folders.insert(self.settings.listeners.len(), folder);
-        errors.ok_or_record(
-            self.add_listener(listener.clone(), None, HttpVersion::Http1)
-                .map_err(|why| why.concat()),
-        );
-        Some(Listener { service, ..listener })
+        self.listeners.iter_mut().flat_map(|listener| {
+            let own =
+                if let Target::Folder(folder) = &mut listener.target { Some(folder) } else { None };
+            let routes = listener.routes.iter_mut().filter_map(|route| route.folder.as_mut());
+            own.into_iter().chain(routes)
+        })
     }
 }
 
@@ -193,5 +146,3 @@ fn absolute(path: &Path) -> Option<PathBuf> {
     base.extend(rest);
     Some(base)
 }
-
-pub(super) const SPA_NEEDS_FOLDER: &str = "spa: applies only to a folder";

@@ -1,19 +1,13 @@
 //! The keys `request-headers` and `response-headers` (`spec/agent.md`).
 
-use super::Agent;
-use crate::config::ConfigErrors;
-use crate::config::key::{Key, key};
-use crate::config::listener_item::ListenerItem;
-use crate::parse::yaml::is_headers_key;
 use pico_core::agent::ListenerOptions;
 use pico_core::endpoints::Authentication;
 use pico_core::internal::agent::{HeaderRule, HeaderRules};
 use pico_core::internal::rules::clean;
 
-/// Adds a rule to the list that the key `name` selects. A JSON array holds several rules, for an
-/// environment variable, and an empty text clears the list.
-pub(super) fn add_rule(rules: &mut HeaderRules, name: &str, text: &str) -> Result<(), String> {
-    let list = if name.ends_with(REQUEST) { &mut rules.request } else { &mut rules.response };
+/// Adds a rule to a list. A JSON array holds several rules, for an environment variable, and an
+/// empty text clears the list.
+pub(super) fn add_rule(list: &mut Vec<HeaderRule>, text: &str) -> Result<(), String> {
     if text.is_empty() {
         list.clear();
         return Ok(());
@@ -28,36 +22,6 @@ pub(super) fn add_rule(rules: &mut HeaderRules, name: &str, text: &str) -> Resul
     } else {
         Ok(())
     }
-}
-
-impl Agent {
-    /// Reads the rules of the HTTP listener at `index`.
-    pub(super) fn add_header_item(
-        &mut self,
-        index: usize,
-        item: &ListenerItem,
-        errors: &mut ConfigErrors,
-    ) {
-        for entry in item.entries.iter().filter(|entry| is_header_key(&entry.name)) {
-            let rules = self.listener_headers.entry(index).or_default();
-            item.parse_value(entry, errors, |text| add_rule(rules, &entry.name, text));
-        }
-    }
-
-    /// Gives the listener at `index` its rules, and lets its routes inherit them.
-    pub(super) fn apply_headers(&self, index: usize, listener: &mut ListenerOptions) {
-        let own = self.listener_headers.get(&index);
-        listener.headers =
-            own.map_or_else(|| self.headers.clone(), |it| it.merged_with_parent(&self.headers));
-        for route in &mut listener.routes {
-            route.backend.headers = route.backend.headers.merged_with_parent(&listener.headers);
-        }
-    }
-}
-
-/// Returns whether an entry of a listener or route is one of its own header rules.
-pub(super) fn is_header_key(name: &str) -> bool {
-    is_headers_key(name) && !name.contains('.')
 }
 
 /// Returns the warnings about the rules of a listener and its routes.
@@ -86,19 +50,5 @@ fn exposed_credentials_warning(listener: &ListenerOptions) -> Option<String> {
     })
 }
 
-/// The agent-wide keys.
-pub(super) const KEYS: &[Key<Agent>] = &[
-    key("service.request-headers", "NAME:VALUE...", "")
-        .help(
-            "Set a header of requests to services. {client_ip} stands for the client's address. An \
-             empty value removes the header",
-        )
-        .set(|a, text| add_rule(&mut a.headers, REQUEST, text)),
-    key("service.response-headers", "NAME:VALUE...", "")
-        .help("Set a header of services' responses. An empty value removes the header")
-        .set(|a, text| add_rule(&mut a.headers, "response-headers", text)),
-];
-
-const REQUEST: &str = "request-headers";
 /// The maximum number of rules in one list, which the agent compares with every header.
 const RULES_MAX: usize = 64;

@@ -2,19 +2,10 @@
 
 use super::{Agent, parse_listener};
 use crate::config::Refusal;
-use crate::driver::in_process::{self, Dialer};
+use crate::driver::in_process;
 use pico_core::agent::Listener;
 use pico_core::internal::agent::InProcess;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The in-process services of an agent.
-#[derive(Clone, Default, Debug)]
-pub(crate) struct InProcessServices {
-    /// The service of each in-process listener, by index in `settings.listeners`.
-    pub(super) by_listener: BTreeMap<usize, InProcess>,
-    pub(crate) dialers: Vec<Arc<Dialer>>,
-}
 
 impl Agent {
     /// Builds a listener with a placeholder service, for `serve_in_process`.
@@ -27,10 +18,9 @@ impl Agent {
     /// `name` is the name of the service in events.
     pub(crate) fn serve_in_process(&mut self, index: usize, name: &str) -> in_process::Listener {
         let (dialer, acceptor) = in_process::service_pair();
-        let InProcessServices { by_listener: of_listener, dialers } = &mut self.in_process;
-        let number = dialers.len().try_into().expect("an agent has few in-process services");
-        of_listener.insert(index, InProcess { index: number, name: name.to_owned() });
-        dialers.push(Arc::new(dialer));
+        let number = self.dialers.len().try_into().expect("an agent has few in-process services");
+        self.listeners[index].in_process = Some(InProcess { index: number, name: name.to_owned() });
+        self.dialers.push(Arc::new(dialer));
         acceptor
     }
 }

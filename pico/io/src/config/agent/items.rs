@@ -1,21 +1,22 @@
 //! The items of the `listeners` list in the configuration file.
 
-use super::health_check::ServiceHealth;
-use super::host_header::parse_host_header;
-use super::{
-    Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, folder, parse_endpoint_id, routes, tcp,
-};
+use super::health_check::NOT_FOR_TCP;
+use super::listener::{Address, ListenerSettings, Target};
+use super::listener_keys::{ListenerKey, ListenerKind, Scope, Section};
+use super::public_ports::{self, PortRequest};
+use super::routes::is_route_key;
+use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, parse_endpoint_id, tcp};
 use crate::config::ConfigErrors;
 use crate::config::layers::Layers;
 use crate::config::listener_item::ListenerItem;
-use crate::config::tls::{name, set_file};
 use crate::config::value::flag;
 use crate::parse::address::parse_service;
-use crate::parse::yaml::Entry;
+use crate::parse::yaml::{Entry, Position};
 use crate::transport::tls::ClientTls;
-use pico_core::agent::{HostHeader, Listener, Service};
+use pico_core::agent::{HealthProbe, HostHeader, Listener, Service};
 use pico_core::head::valid_value;
 use pico_core::host::Transport;
+use pico_core::routing::EndpointId;
 use std::collections::BTreeMap;
 
 impl Agent {
@@ -27,144 +28,304 @@ impl Agent {
         runnable: bool,
         errors: &mut ConfigErrors,
     ) {
-        let (mut before, mut by_tls) = (BTreeMap::new(), false);
-        // An endpoint may be listed with several services, which then share its requests. Listing
-        // the same endpoint and service twice is an error.
-        let mut check_duplicate = |item: &ListenerItem, listener: &Listener, is_udp: bool| {
-            let Service { host, port } = listener.service.clone();
-            let Some(at) =
-                before.insert((listener.endpoint.clone(), host, port, is_udp), item.position)
-            else {
-                return Ok(());
-            };
-            let location = item.location(item.position);
-            Err(format!("{location}: duplicate listener: same endpoint and addr as at {at}"))
+        let mut reader = ItemReader {
+            agent: self,
+            layers,
+            errors,
+            positions: BTreeMap::new(),
+            has_https: false,
         };
-        for item in &layers.listeners {
-            let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
-            if let Some(addr) = item.entries.iter().find(is_path) {
-                let added = self.add_folder_item((item, addr), errors);
-                errors.ok_or_record(
-                    added.map_or(Ok(()), |listener| check_duplicate(item, &listener, false)),
-                );
-                continue;
-            }
-            if self.is_tcp_or_udp(item) {
-                let added = self.add_tcp_item(item, errors);
-                let is_udp = self.protocol_of(item) == HttpVersion::Udp;
-                errors.ok_or_record(added.map_or(Ok(()), |it| check_duplicate(item, &it, is_udp)));
-                continue;
-            }
-            let found = parse_listener_item(item, self, errors);
-            let Some((listener, tls, http_version)) = found else { continue };
-            by_tls |= tls.is_some();
-            let mut access = self.access.clone();
-            errors.ok_or_record(access.apply_listener_overrides(item));
-            errors.ok_or_record(check_duplicate(item, &listener, false));
-            errors.ok_or_record(self.add_health_check(item, false));
-            if let Err(why) = self.apply_http_access(&access, &listener.endpoint) {
-                errors.add(format!("{}: access.{why}", item.location(item.position)));
-            }
-            if let Err(wrong) = self.add_listener(listener, tls, http_version) {
-                for why in wrong {
-                    let key = format!("tls.{}", why.split([':', ' ']).next().unwrap_or_default());
-                    let own = item.entries.iter().find(|entry| entry.name == key);
-                    if own.is_none() && layers.is_given(&format!("service.{key}")) {
-                        errors.add(format!("service.tls.{why}"));
-                    } else {
-                        let location =
-                            item.location(own.map_or(item.position, |entry| entry.value_position));
-                        errors.add(format!("{location}: tls.{why}"));
-                    }
-                }
-            }
+        let added = layers.listeners.iter().filter_map(|item| reader.add_item(item)).count();
+        let has_https = reader.has_https;
+        // After an error in a listener, the indexes of the lists can differ.
+        if added == layers.listeners.len() {
+            self.add_route_items(&layers.listeners, errors);
         }
-        self.add_route_items(&layers.listeners, errors);
-        by_tls |= self.routes.iter().any(|route| route.backend.transport != Transport::Plain);
-        if runnable && !by_tls && self.service_tls != ClientTls::default() {
+        let has_https = has_https
+            || self.routes().any(|route| route.options.backend.transport != Transport::Plain);
+        if runnable && !has_https && self.defaults.tls != ClientTls::default() {
             errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
         }
     }
 }
 
-/// Parses one item of the `listeners` list. Returns `None` if its endpoint or address is missing or
-/// invalid.
-fn parse_listener_item(
-    item: &ListenerItem,
-    agent: &mut Agent,
-    errors: &mut ConfigErrors,
-) -> Option<(Listener, Option<ClientTls>, HttpVersion)> {
-    let (mut tls, mut http_version) = (agent.service_tls.clone(), agent.http_version);
-    let mut forwarding = agent.forwarding;
-    let mut host_header = None;
-    for entry in &item.entries {
-        match entry.name.as_str() {
-            "host-header" | "protocol" | "forwarded-host" | "retry-for"
-                if entry.expands_to_empty => {}
-            "forwarded-host" => {
-                item.parse_value(entry, errors, |text| forwarding.set_host(text));
-            }
-            "retry-for" => {
-                item.parse_value(entry, errors, |text| forwarding.set_retry_for(text));
-            }
-            "host-header" => host_header = Some(entry),
-            "endpoint" | "addr" => {}
-            name if name.starts_with("access.") && KEYS.is_listener_key(name) => {}
-            "proxy-protocol" => errors.add(item.value_error(entry, tcp::ONLY_TCP)),
-            super::public_ports::KEY => {
-                let why = "applies only to TCP and UDP listeners; an HTTP endpoint has a URL";
-                errors.add(item.value_error(entry, why));
-            }
-            "protocol" => {
-                http_version =
-                    item.parse_value(entry, errors, HttpVersion::parse).unwrap_or(http_version);
-            }
-            "tls.root-cas" => drop(set_file(&mut tls.root_cas, &entry.text)),
-            "tls.cert" => drop(set_file(&mut tls.cert, &entry.text)),
-            "tls.key" => drop(set_file(&mut tls.key, &entry.text)),
-            "tls.server-name" => drop(name(&mut tls.server_name, &entry.text)),
-            "tls.insecure-skip-verify" => {
-                tls.insecure = item.parse_value(entry, errors, flag).unwrap_or(tls.insecure);
-            }
-            "spa" if entry.expands_to_empty || flag(&entry.text) == Ok(false) => {}
-            "spa" => {
-                errors.add(format!(
-                    "{}: {}",
-                    item.location(entry.value_position),
-                    folder::SPA_NEEDS_FOLDER
-                ));
-            }
-            name if ServiceHealth::has_key(name) || routes::is_route_key(name) => {}
-            name if super::headers::is_header_key(name) => {}
-            _ => errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener)),
+/// Adds the items to an agent. Its `add` methods return `None` if a listener or its rule is missing
+/// because of an error.
+struct ItemReader<'a> {
+    agent: &'a mut Agent,
+    layers: &'a Layers,
+    errors: &'a mut ConfigErrors,
+    /// The position of each listener so far, by its address and whether it serves UDP.
+    positions: BTreeMap<(Address, bool), Position>,
+    has_https: bool,
+}
+
+impl ItemReader<'_> {
+    fn add_item(&mut self, item: &ListenerItem) -> Option<()> {
+        let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
+        if let Some(addr) = item.entries.iter().find(is_path) {
+            return self.add_folder(item, addr);
+        }
+        match self.protocol_of(item) {
+            HttpVersion::Auto | HttpVersion::Http1 | HttpVersion::Http2 => self.add_http(item),
+            HttpVersion::Tcp => self.add_raw(item, ListenerKind::Tcp),
+            HttpVersion::Udp => self.add_raw(item, ListenerKind::Udp),
         }
     }
-    let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
-    let (endpoint, addr) = (endpoint?, addr?);
-    let id = item.parse_value(endpoint, errors, parse_endpoint_id);
-    let service = item.parse_value(addr, errors, |text| {
-        parse_service(text).map_err(|why| Folder::add_path_hint(text, why))
-    });
-    let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
-        parse_host_header(&entry.text).unwrap_or_else(|why| {
-            // The first configuration format (format 1) accepted any valid header value as
-            // `host-header`. To keep such files working, log a warning for these values instead of
-            // failing.
-            if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
-                errors.add(item.value_error(entry, why));
-                return HostHeader::Keep;
-            }
-            agent.warnings.push(format!("{}; using the value as is", item.value_error(entry, why)));
-            HostHeader::Value(entry.text.clone())
-        })
-    });
-    let (service, secure) = service?;
-    if let Some(entry) = item.entries.iter().find(|entry| entry.name.starts_with("tls."))
-        && !secure
-    {
-        errors.add(item.value_error(entry, format!("addr {NEEDS_HTTPS}")));
+
+    fn protocol_of(&self, item: &ListenerItem) -> HttpVersion {
+        if let Some(entry) = item.first_value("protocol") {
+            return HttpVersion::parse(&entry.text).unwrap_or_default();
+        }
+        let scheme = item.first_value("addr").and_then(|addr| addr.text.split_once("://"));
+        let implied = scheme.and_then(|(scheme, _)| HttpVersion::parse(scheme).ok());
+        let implied = implied.filter(|protocol| protocol.layer4_name().is_some());
+        implied.unwrap_or(self.agent.defaults.protocol)
     }
-    let listener = Listener { endpoint: id?, service, host_header };
-    agent.listener_forwarding.insert(agent.settings.listeners.len(), forwarding);
-    Some((listener, secure.then_some(tls), http_version))
+
+    fn add_http(&mut self, item: &ListenerItem) -> Option<()> {
+        let mut settings = self.read_keys(item, ListenerKind::Http);
+        let [endpoint, addr] = item.require_endpoint_and_addr(self.errors)?;
+        let id = item.parse_value(endpoint, self.errors, parse_endpoint_id);
+        let service = item.parse_value(addr, self.errors, |text| {
+            parse_service(text).map_err(|why| Folder::add_path_hint(text, why))
+        });
+        self.read_host_header(item, &mut settings);
+        let (service, secure) = service?;
+        if let Some(entry) = item.entries.iter().find(|entry| entry.name.starts_with("tls."))
+            && !secure
+        {
+            self.errors.add(item.value_error(entry, format!("addr {NEEDS_HTTPS}")));
+        }
+        let listener =
+            Listener { endpoint: id?, service, host_header: settings.host_header.clone() };
+        self.has_https |= secure;
+        self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
+        self.check_duplicate(item, &listener.endpoint, &listener.service, ListenerKind::Http);
+        self.errors.ok_or_record(read_health_check(item, ListenerKind::Http, &mut settings));
+        let rule = self.agent.compile_http_rule(&mut settings.access, &listener.endpoint);
+        let rule = self.errors.ok_or_record(rule.map_err(|why| item.error("access.", &why)));
+        let has_valid_rule = rule.is_some();
+        let target = if secure { Target::Https } else { Target::Http };
+        // Without its rule, the listener is added only to report its other errors.
+        let added = self.agent.add_listener(listener, target, settings, rule.unwrap_or_default());
+        added.map_err(|wrong| self.report_tls_errors(item, &wrong)).ok()?;
+        has_valid_rule.then_some(())
+    }
+
+    fn add_folder(&mut self, item: &ListenerItem, addr: &Entry) -> Option<()> {
+        let mut settings = self.read_keys(item, ListenerKind::Folder);
+        let folder = item.parse_value(addr, self.errors, Folder::parse);
+        let endpoint = item.require("endpoint", self.errors)?;
+        let id = item.parse_value(endpoint, self.errors, parse_endpoint_id)?;
+        let mut folder = folder?;
+        folder.site.spa = settings.spa;
+        self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
+        let rule = self.agent.compile_http_rule(&mut settings.access, &id);
+        let rule = self.errors.ok_or_record(rule.map_err(|why| item.error("access.", &why)))?;
+        let listener = Agent::in_process_listener(id.as_str());
+        let listener = self.errors.ok_or_record(listener.map_err(|why| why.0))?;
+        let service = Service { host: folder.service().name, port: 0 };
+        self.check_duplicate(item, &id, &service, ListenerKind::Folder);
+        let added = self.agent.add_listener(listener, Target::Folder(folder), settings, rule);
+        self.errors.ok_or_record(added.map_err(|why| why.concat()))
+    }
+
+    fn add_raw(&mut self, item: &ListenerItem, kind: ListenerKind) -> Option<()> {
+        let mut settings = self.read_keys(item, kind);
+        let [endpoint, addr] = item.require_endpoint_and_addr(self.errors)?;
+        let id = item.parse_value(endpoint, self.errors, tcp::parse_tcp_endpoint);
+        let is_udp = kind == ListenerKind::Udp;
+        let parse = if is_udp { tcp::parse_udp_service } else { tcp::parse_tcp_service };
+        let service = item.parse_value(addr, self.errors, parse);
+        let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
+        self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
+        if let Some(entry) = item.first_value(public_ports::KEY) {
+            self.errors.ok_or_record(read_value(item, entry, &mut settings));
+            if settings.public_port != PortRequest::Off && settings.access.private {
+                self.errors.add(item.value_error(entry, public_ports::PRIVATE_CONFLICT));
+            }
+            self.agent.public_ports.extend(settings.public_port.to_port(&listener.endpoint, kind));
+        }
+        if !is_udp {
+            self.errors.ok_or_record(read_health_check(item, kind, &mut settings));
+        }
+        let added = self.agent.add_raw_listener(listener.clone(), kind, settings);
+        match &added {
+            Err(why) if is_udp => self.errors.add(item.error("", why)),
+            // `read_keys` has reported a TCP listener's own HTTP restrictions.
+            Err(_) if self.agent.defaults.access.first_http_only_key().is_none() => {}
+            Err(why) => self.errors.add(item.error("service.", why)),
+            Ok(()) => {}
+        }
+        self.check_duplicate(item, &listener.endpoint, &listener.service, kind);
+        added.ok()
+    }
+
+    /// Reports the keys that a listener of this kind cannot have, and returns the defaults with
+    /// those values applied that are not [read later](is_read_later).
+    fn read_keys(&mut self, item: &ListenerItem, kind: ListenerKind) -> ListenerSettings {
+        let mut settings = self.agent.defaults.clone();
+        for entry in &item.entries {
+            let key = ListenerKey::find(&entry.name).filter(|key| key.has_scope(Scope::Listener));
+            match key {
+                Some(key) if !key.applies_to(kind) => {
+                    if let Some(why) = misplaced_key_error(key, kind, entry) {
+                        self.errors.add(item.value_error(entry, why));
+                    }
+                }
+                Some(key) if is_read_later(key, kind) => {}
+                // A TLS key can be empty only as `${VAR:}`, which clears the default.
+                Some(key) if entry.expands_to_empty && key.section != Section::Tls => {}
+                Some(_) => {
+                    self.errors.ok_or_record(read_value(item, entry, &mut settings));
+                }
+                None if is_route_key(&entry.name) => {
+                    if matches!(kind, ListenerKind::Tcp | ListenerKind::Udp) {
+                        self.errors.add(item.value_error(entry, tcp::ONLY_HTTP));
+                    }
+                }
+                None if KEYS.is_listener_key(&entry.name) => {}
+                None => self.errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener)),
+            }
+        }
+        settings
+    }
+
+    fn read_host_header(&mut self, item: &ListenerItem, settings: &mut ListenerSettings) {
+        let is_value = |entry: &&Entry| entry.name == "host-header" && !entry.expands_to_empty;
+        let Some(entry) = item.entries.iter().rfind(is_value) else { return };
+        let Err(error) = read_value(item, entry, settings) else { return };
+        // The first configuration format (format 1) accepted any valid header value as
+        // `host-header`. To keep such files working, log a warning for these values instead of
+        // failing.
+        if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
+            self.errors.add(error);
+            settings.host_header = HostHeader::Keep;
+        } else {
+            self.agent.warnings.push(format!("{error}; using the value as is"));
+            settings.host_header = HostHeader::Value(entry.text.clone());
+        }
+    }
+
+    /// An endpoint may be listed with several services, which then share its requests. Listing the
+    /// same endpoint and service twice is an error.
+    fn check_duplicate(
+        &mut self,
+        item: &ListenerItem,
+        endpoint: &EndpointId,
+        service: &Service,
+        kind: ListenerKind,
+    ) {
+        let key = (Address::new(endpoint, service), kind == ListenerKind::Udp);
+        if let Some(at) = self.positions.insert(key, item.position) {
+            let why = format!("duplicate listener: same endpoint and addr as at {at}");
+            self.errors.add(item.error("", &why));
+        }
+    }
+
+    /// Reports each error at the key that has caused it, which is the listener's or the agent's.
+    fn report_tls_errors(&mut self, item: &ListenerItem, wrong: &[String]) {
+        for why in wrong {
+            let key = format!("tls.{}", why.split([':', ' ']).next().unwrap_or_default());
+            let own = item.entries.iter().find(|entry| entry.name == key);
+            if own.is_none() && self.layers.is_given(&format!("service.{key}")) {
+                self.errors.add(format!("service.tls.{why}"));
+            } else {
+                let position = own.map_or(item.position, |entry| entry.value_position);
+                self.errors.add(format!("{}: tls.{why}", item.location(position)));
+            }
+        }
+    }
+}
+
+/// Returns whether a key has a step of its own, after the listener's endpoint and address.
+fn is_read_later(key: &ListenerKey, kind: ListenerKind) -> bool {
+    match key.section {
+        Section::Connection => match key.name() {
+            "host-header" | public_ports::KEY => true,
+            // For TCP and UDP, the value has only selected the kind.
+            "protocol" => kind != ListenerKind::Http,
+            _ => false,
+        },
+        Section::Forwarding | Section::Tls => false,
+        Section::Headers | Section::Health | Section::Access => true,
+    }
+}
+
+/// Returns the error for a key that does not apply to a kind of listener, unless it is tolerated.
+fn misplaced_key_error(
+    key: &ListenerKey,
+    kind: ListenerKind,
+    entry: &Entry,
+) -> Option<&'static str> {
+    use ListenerKind::{Folder, Http, Tcp, Udp};
+    Some(match (kind, key.name()) {
+        (Folder, _) | (Http, "spa") | (Udp, "proxy-protocol") if entry.expands_to_empty => {
+            return None;
+        }
+        (Http, "spa") if flag(&entry.text) == Ok(false) => return None,
+        // `add_raw_listener` refuses this key if it is true.
+        (Udp, "access.private") => return None,
+        (Folder, _) => "does not apply to a folder",
+        (Http, "proxy-protocol") => tcp::ONLY_TCP,
+        (Http, public_ports::KEY) => {
+            "applies only to TCP and UDP listeners; an HTTP endpoint has a URL"
+        }
+        (Http, _) if key.kinds == [Folder] => "applies only to a folder",
+        (Http, _) => "does not apply to HTTP listeners",
+        (Tcp | Udp, _) if key.is_http_only() => tcp::ONLY_HTTP,
+        (Tcp, _) => "does not apply to TCP listeners",
+        (Udp, _) => tcp::NOT_FOR_UDP,
+    })
+}
+
+/// Applies a listener's own health check keys. A TCP listener inherits an HTTP check as a TCP check.
+fn read_health_check(
+    item: &ListenerItem,
+    kind: ListenerKind,
+    settings: &mut ListenerSettings,
+) -> Result<(), String> {
+    let is_tcp = kind == ListenerKind::Tcp;
+    if is_tcp && settings.health.is_http() {
+        settings.health.probe = Some(HealthProbe::Tcp);
+    }
+    for entry in values_in(item, Section::Health) {
+        read_value(item, entry, settings)?;
+        if is_tcp && settings.health.is_http() {
+            return Err(item.value_error(entry, NOT_FOR_TCP));
+        }
+    }
+    Ok(())
+}
+
+/// Applies a listener's own header rules, which replace the default rules for the same headers.
+pub(super) fn read_headers(
+    item: &ListenerItem,
+    settings: &mut ListenerSettings,
+    errors: &mut ConfigErrors,
+) {
+    let defaults = std::mem::take(&mut settings.headers);
+    for entry in values_in(item, Section::Headers) {
+        errors.ok_or_record(read_value(item, entry, settings));
+    }
+    settings.headers = settings.headers.merged_with_parent(&defaults);
+}
+
+/// Iterates over the entries that set a key of `section`.
+fn values_in(item: &ListenerItem, section: Section) -> impl Iterator<Item = &Entry> {
+    item.entries.iter().filter(move |entry| {
+        !entry.expands_to_empty
+            && ListenerKey::find(&entry.name).is_some_and(|key| key.section == section)
+    })
+}
+
+/// Applies an entry whose name is that of a [`ListenerKey`].
+fn read_value(
+    item: &ListenerItem,
+    entry: &Entry,
+    settings: &mut ListenerSettings,
+) -> Result<(), String> {
+    let row = ListenerKey::find(&entry.name).expect("the caller selects the entry by its key");
+    row.key.set(settings, &entry.text).map_err(|why| item.value_error(entry, why))
 }

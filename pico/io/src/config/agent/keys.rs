@@ -1,8 +1,7 @@
 //! The configuration keys of `pico agent`.
 
-use super::{
-    AdminAddress, Agent, HttpVersion, headers, health_check, inspector, parse_host_header, tcp,
-};
+use super::listener_keys::{CERTIFICATE_KEYS, ListenerKey, Scope, Section};
+use super::{AdminAddress, Agent, inspector};
 use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, client_tls, set_file};
 use crate::config::value::{
@@ -13,30 +12,16 @@ use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_url;
 use crate::parse::secret::set_token;
 use crate::parse::suggest::parse_keyword;
+use crate::parse::yaml::ROUTES_KEY;
 use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 
 /// All configuration keys of `pico agent`, grouped by topic.
-pub static KEYS: Keys<Agent> = Keys {
-    groups: &[
-        ("Server connection", SERVER),
-        ("Server TLS", client_tls!("connect.tls", tls)),
-        ("Service TLS", client_tls!("service.tls", service_tls)),
-        ("Service connection", SERVICE),
-        ("Service TLS", SKIP_VERIFY),
-        ("Service connection", SERVICE_CONNECTIONS),
-        ("Service connection", headers::KEYS),
-        ("Health checks", health_check::KEYS),
-        ("Access control", ACCESS),
-        ("Tunnels", TUNNEL),
-        ("Monitoring", ADMIN),
-        ("Inspector", inspector::KEYS),
-        ("Shutdown and workers", SHUTDOWN),
-        ("Logging", LOGGING),
-        ("Shutdown and workers", WORKERS),
-    ],
+pub static KEYS: LazyLock<Keys<Agent>> = LazyLock::new(|| Keys {
+    groups: groups().leak(),
     common: &[
         ("connect.url", "Server URL"),
         ("connect.token-file", "File with the token to present to the server"),
@@ -52,43 +37,51 @@ pub static KEYS: Keys<Agent> = Keys {
         "service.request-headers",
         "service.response-headers",
     ],
-    allowed_in_listener: &[
-        "endpoint",
-        "addr",
-        "routes",
-        "spa",
-        "host-header",
-        "forwarded-host",
-        "request-headers",
-        "response-headers",
-        "protocol",
-        "proxy-protocol",
-        "public-port",
-        "retry-for",
-        "health-check",
-        "health-check-interval",
-        "health-check-timeout",
-        "health-check-failures",
-        "health-check-successes",
-        "access.methods",
-        "access.paths",
-        "access.networks",
-        "access.deny-networks",
-        "access.users-file",
-        "access.private",
-        "access.link-lifetime",
-        "access.allow",
-        "access.public-paths",
-        "access.cors-preflight",
-        "access.shared-cache",
-        "tls.root-cas",
-        "tls.cert",
-        "tls.key",
-        "tls.server-name",
-        "tls.insecure-skip-verify",
-    ],
+    allowed_in_listener: names_in_listener().leak(),
     unsupported: &[],
-};
+});
+
+fn groups() -> Vec<(&'static str, &'static [Key<Agent>])> {
+    let (certificates, verification) = service_keys(Section::Tls).split_at(CERTIFICATE_KEYS.len());
+    vec![
+        ("Server connection", SERVER),
+        ("Server TLS", SERVER_TLS),
+        ("Service TLS", certificates),
+        ("Service connection", service_keys(Section::Connection)),
+        ("Service connection", service_keys(Section::Forwarding)),
+        ("Service connection", RESUMPTION),
+        ("Service TLS", verification),
+        ("Service connection", SERVICE_CONNECTIONS),
+        ("Service connection", service_keys(Section::Headers)),
+        ("Health checks", service_keys(Section::Health)),
+        ("Access control", service_keys(Section::Access)),
+        ("Tunnels", TUNNEL),
+        ("Monitoring", ADMIN),
+        ("Inspector", inspector::KEYS),
+        ("Shutdown and workers", SHUTDOWN),
+        ("Logging", LOGGING),
+        ("Shutdown and workers", WORKERS),
+    ]
+}
+
+/// Returns the `service` keys that set the defaults for a section of the listeners' keys.
+fn service_keys(section: Section) -> &'static [Key<Agent>] {
+    let keys = ListenerKey::agent_wide(section).map(|ListenerKey { key: own, .. }| {
+        let name = format!("service.{}", own.name).leak();
+        key(name, own.value_syntax, own.default).help(own.help).set_by_name(set_default)
+    });
+    keys.collect::<Vec<_>>().leak()
+}
+
+fn set_default(agent: &mut Agent, name: &str, text: &str) -> Result<(), String> {
+    let row = name.strip_prefix("service.").and_then(ListenerKey::find);
+    row.expect("`service_keys` takes the name from a row").key.set(&mut agent.defaults, text)
+}
+
+fn names_in_listener() -> Vec<&'static str> {
+    let keys = ListenerKey::all().filter(|key| key.has_scope(Scope::Listener));
+    ["endpoint", "addr", ROUTES_KEY].into_iter().chain(keys.map(ListenerKey::name)).collect()
+}
 
 /// Keys for connecting and authenticating to the server.
 const SERVER: &[Key<Agent>] = &[
@@ -122,50 +115,15 @@ const SERVER: &[Key<Agent>] = &[
     }),
 ];
 
-/// Keys that control how requests are sent to services.
-const SERVICE: &[Key<Agent>] = &[
-    key("service.protocol", "auto|http1|h2c|h2|tcp|udp", "auto")
-        .help(
-            "Protocol to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 for \
-               gRPC and HTTP/1 for everything else. tcp and udp forward raw data",
-        )
-        .set(|a, text| HttpVersion::parse(text).map(|found| a.http_version = found)),
-    key("service.proxy-protocol", "off|v1|v2", "off")
-        .help("Send TCP services a PROXY protocol header with the client's address")
-        .set(|a, text| tcp::parse_proxy_protocol(text).map(|found| a.tcp.proxy_protocol = found)),
-    key("service.host-header", "keep|rewrite|HOST", "keep")
-        .help(
-            "Host header to send to services: the client's (keep), the service's own address \
-               (rewrite), or a fixed value, which is also the default for SNI",
-        )
-        .set(|a, text| parse_host_header(text).map(|found| a.host_header = found)),
-    key("service.forwarded-host", "public|local", "public")
-        .help(
-            "Origin to send in X-Forwarded-Host and X-Forwarded-Proto: the one that the client \
-               requested (public), or the service's own (local). local also rewrites Host, and \
-               suits development servers",
-        )
-        .set(|a, text| a.forwarding.set_host(text)),
-    key("service.retry-for", "DURATION", "0s")
-        .help(
-            "Maximum time to hold a request while its service accepts no connections, for \
-               example during a restart",
-        )
-        .set(|a, text| a.forwarding.set_retry_for(text)),
-    key("service.resume-for", "DURATION", "5m")
-        .help(
-            "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
-               it; 0s disables resumption",
-        )
-        .set(|a, text| parse_duration(text).map(|found| a.resume_timeout = found)),
-];
+const SERVER_TLS: &[Key<Agent>] = client_tls!("connect.tls", tls);
 
-/// The key that disables certificate verification. It exists only for connections to services, not
-/// for the connection to the server.
-const SKIP_VERIFY: &[Key<Agent>] =
-    &[key("service.tls.insecure-skip-verify", "true|false", "false")
-        .help("Do not verify the certificates of https:// services. Insecure: use only for testing")
-        .set(|a, text| flag(text).map(|found| a.service_tls.insecure = found))];
+/// The key for the resumption of TCP connections.
+const RESUMPTION: &[Key<Agent>] = &[key("service.resume-for", "DURATION", "5m")
+    .help(
+        "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
+               it; 0s disables resumption",
+    )
+    .set(|a, text| parse_duration(text).map(|found| a.resume_timeout = found))];
 
 /// Timeouts and keep-alive for connections to services.
 const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
@@ -187,52 +145,6 @@ const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
             a.limits.pool_idle = if flag(text)? { Limits::default().pool_idle } else { 0 };
             Ok(())
         }),
-];
-
-/// Access rules that the agent applies to requests that the node has already allowed.
-const ACCESS: &[Key<Agent>] = &[
-    key("service.access.methods", "METHOD...!", "")
-        .help("Allow only these HTTP methods")
-        .set(|a, text| a.access.set("methods", text)),
-    key("service.access.paths", "PATH...!", "")
-        .help("Allow only these paths, such as /hooks/new or /hooks/*")
-        .set(|a, text| a.access.set("paths", text)),
-    key("service.access.networks", "NETWORK...!", "")
-        .help("Allow only clients from these networks (IP allowlist in CIDR notation)")
-        .set(|a, text| a.access.set("networks", text)),
-    key("service.access.deny-networks", "NETWORK...!", "")
-        .help("Refuse these client addresses, even if service.access.networks allows them")
-        .set(|a, text| a.access.set("deny-networks", text)),
-    key("service.access.users-file", "FILE!", "")
-        .help(
-            "Require HTTP Basic authentication with the users in this file, one name:password \
-               per line",
-        )
-        .set(|a, text| a.access.set("users-file", text)),
-    key("service.access.private", "true|false!", "false")
-        .help(
-            "Allow only HTTP clients that have opened the link that the agent prints, and only \
-               TCP clients that present a token of the same user as the agent's token",
-        )
-        .set(|a, text| a.access.set("private", text)),
-    key("service.access.link-lifetime", "DURATION", "(24h)")
-        .help("Time after which the link of a private HTTP listener expires")
-        .set(|a, text| a.access.set("link-lifetime", text)),
-    key("service.access.allow", "ACCOUNT...!", "")
-        .help(
-            "Require a browser login as one of these accounts, such as ann@example.com, \
-               *@example.com or group:support. The server must have a login provider",
-        )
-        .set(|a, text| a.access.set("allow", text)),
-    key("service.access.public-paths", "PATH...", "")
-        .help("Require no password, login or link for these paths, such as /hooks/*")
-        .set(|a, text| a.access.set("public-paths", text)),
-    key("service.access.cors-preflight", "true|false", "false")
-        .help("Pass CORS preflight requests to the service without a password, login or link")
-        .set(|a, text| a.access.set("cors-preflight", text)),
-    key("service.access.shared-cache", "true|false", "false")
-        .help("Let a CDN cache responses although service.access.networks restricts the clients")
-        .set(|a, text| a.access.set("shared-cache", text)),
 ];
 
 /// Keys for the agent's tunnels.

@@ -1,6 +1,6 @@
 //! The public ports that listeners request (`spec/ports.md`).
 
-use super::Agent;
+use super::{Agent, ListenerKind};
 use crate::auth::token::{credential_scope, unverified_claims};
 use crate::config::value::flag;
 use pico_core::internal::management::is_credential;
@@ -18,20 +18,32 @@ pub struct PublicPort {
     pub number: Option<u16>,
 }
 
-impl PublicPort {
-    /// Parses the value of a listener's `public-port`. Returns `None` if it requests no port.
-    pub(super) fn parse(
-        endpoint: &EndpointId,
-        is_udp: bool,
-        text: &str,
-    ) -> Result<Option<Self>, String> {
-        let request = |number| Self { endpoint: endpoint.clone(), is_udp, number };
-        if let Ok(number @ 1..) = text.parse::<u16>() {
-            return Ok(Some(request(Some(number))));
+/// The value of a listener's `public-port`.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) enum PortRequest {
+    #[default]
+    Off,
+    Any,
+    Number(u16),
+}
+
+impl PortRequest {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        match (text.parse(), flag(text)) {
+            (Ok(number @ 1..), _) => Ok(Self::Number(number)),
+            (_, Ok(true)) => Ok(Self::Any),
+            (_, Ok(false)) if text != "0" => Ok(Self::Off),
+            _ => Err("expected true, false or a port from 1 to 65535".into()),
         }
-        let is_wanted = flag(text).ok().filter(|_| text != "0");
-        let is_wanted = is_wanted.ok_or("expected true, false or a port from 1 to 65535")?;
-        Ok(is_wanted.then(|| request(None)))
+    }
+
+    pub(super) fn to_port(self, endpoint: &EndpointId, kind: ListenerKind) -> Option<PublicPort> {
+        let number = match self {
+            Self::Off => return None,
+            Self::Any => None,
+            Self::Number(number) => Some(number),
+        };
+        Some(PublicPort { endpoint: endpoint.clone(), is_udp: kind == ListenerKind::Udp, number })
     }
 }
 

@@ -2,67 +2,32 @@
 
 mod draft;
 
-use super::{Agent, Folder, HttpVersion, NEEDS_HTTPS, headers};
+use super::listener::{ListenerSettings, Target};
+use super::{Agent, Folder, HttpVersion, NEEDS_HTTPS, items};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::parse_service;
 use crate::parse::yaml::{Entry, ROUTES_KEY};
-use draft::UnvalidatedRoute;
+pub(super) use draft::UnvalidatedRoute;
 use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
 use pico_core::endpoints::EndpointRule;
+use pico_core::internal::agent::HeaderRules;
 use std::collections::BTreeMap;
 
-/// The routes of an agent's listeners.
-#[derive(Clone, Default, Debug)]
-pub(super) struct Routes {
-    /// The routes of each listener that has any, by index in `settings.listeners`.
-    by_listener: BTreeMap<usize, Vec<Route>>,
-    /// The routes from the command line, until their listener is set.
-    from_flags: Vec<UnvalidatedRoute>,
-}
-
+/// A route of a listener.
 #[derive(Clone, Debug)]
-struct Route {
-    options: RouteOptions,
-    folder: Option<Folder>,
+pub(super) struct Route {
+    pub(super) options: RouteOptions,
+    pub(super) folder: Option<Folder>,
 }
 
-impl Routes {
-    /// Removes the routes of all listeners.
-    pub(super) fn clear(&mut self) {
-        self.by_listener.clear();
-    }
-
-    /// Returns the options of the routes of the listener at `index`.
-    pub(super) fn options(&self, index: usize) -> Vec<RouteOptions> {
-        let options = |Route { options, folder }: &Route| {
-            let mut options = options.clone();
-            options.backend.in_process = folder.as_ref().map(Folder::service);
-            options
-        };
-        self.for_listener(index).iter().map(options).collect()
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = &RouteOptions> {
-        self.by_listener.values().flatten().map(|route| &route.options)
-    }
-
-    pub(super) fn folders(&self) -> impl Iterator<Item = &Folder> {
-        self.by_listener.values().flatten().filter_map(|route| route.folder.as_ref())
-    }
-
-    pub(super) fn folders_mut(&mut self) -> impl Iterator<Item = &mut Folder> {
-        self.by_listener.values_mut().flatten().filter_map(|route| route.folder.as_mut())
-    }
-
-    /// Returns whether a route from the command line leads to an HTTPS service.
-    pub(super) fn has_https_flag_route(&self) -> bool {
-        let addresses = self.from_flags.iter().filter_map(|draft| draft.addr.as_deref());
-        addresses.map(parse_service).any(|found| matches!(found, Ok((_, true))))
-    }
-
-    fn for_listener(&self, index: usize) -> &[Route] {
-        self.by_listener.get(&index).map_or(&[], Vec::as_slice)
+impl Route {
+    /// Returns the route's options, with the header rules that it inherits from its listener.
+    pub(super) fn to_options(&self, inherited: &HeaderRules) -> RouteOptions {
+        let mut options = self.options.clone();
+        options.backend.in_process = self.folder.as_ref().map(Folder::service);
+        options.backend.headers = options.backend.headers.merged_with_parent(inherited);
+        options
     }
 }
 
@@ -75,31 +40,39 @@ impl Agent {
     /// Adds a route, as `PATH=SERVICE` with options, to the listener that is set next.
     #[doc(hidden)]
     pub fn add_route_flag(&mut self, text: &str) -> Result<(), Refusal> {
-        let mut draft = self.new_route(None);
+        let mut draft = self.new_route(&self.defaults);
         draft.apply_flag(text).map_err(|why| flag_error(&why))?;
-        self.routes.from_flags.push(draft);
+        self.route_flags.push(draft);
         Ok(())
     }
 
     /// Gives the routes from the command line to the only listener.
     pub(super) fn apply_route_flags(&mut self) -> Result<(), Refusal> {
-        let mut drafts = std::mem::take(&mut self.routes.from_flags).into_iter();
-        drafts.try_for_each(|draft| self.add_route(0, draft)).map_err(|why| flag_error(&why))
+        let mut drafts = std::mem::take(&mut self.route_flags).into_iter();
+        drafts.try_for_each(|draft| self.add_route(0, &draft)).map_err(|why| flag_error(&why))
+    }
+
+    /// Returns whether a route from the command line leads to an HTTPS service.
+    pub(super) fn has_https_route_flag(&self) -> bool {
+        let addresses = self.route_flags.iter().filter_map(|draft| draft.addr.as_deref());
+        addresses.map(parse_service).any(|found| matches!(found, Ok((_, true))))
+    }
+
+    /// Iterates over the routes of all listeners.
+    pub(super) fn routes(&self) -> impl Iterator<Item = &Route> {
+        self.listeners.iter().flat_map(|listener| &listener.routes)
     }
 
     /// Adds the routes and header rules of the file's listeners, and checks that the listeners of
     /// each endpoint serve the same paths.
     pub(super) fn add_route_items(&mut self, items: &[ListenerItem], errors: &mut ConfigErrors) {
-        // After an error in a listener, the indexes of the lists differ.
-        if [self.settings.listeners.len(), self.settings.service_rules.len()] != [items.len(); 2] {
-            return;
-        }
         let mut first_of_endpoint = BTreeMap::new();
         for (index, item) in items.iter().enumerate() {
-            if self.is_tcp_or_udp(item) && !self.folders.contains_key(&index) {
+            let listener = &mut self.listeners[index];
+            if matches!(listener.target, Target::Tcp(_) | Target::Udp) {
                 continue;
             }
-            self.add_header_item(index, item, errors);
+            items::read_headers(item, &mut listener.settings, errors);
             let entries: Vec<_> = item.entries.iter().filter(|it| is_route_key(&it.name)).collect();
             let is_same_route = |a: &&Entry, b: &&Entry| {
                 a.name != ROUTES_KEY && a.name.split('.').next() == b.name.split('.').next()
@@ -122,56 +95,53 @@ impl Agent {
         item: &ListenerItem,
         entries: &[&Entry],
     ) -> Result<(), String> {
-        let mut draft = self.new_route(Some(index));
+        let mut draft = self.new_route(&self.listeners[index].settings);
         for entry in entries.iter().filter(|entry| !entry.expands_to_empty) {
             let result = match entry.name.split_once('.') {
                 None => draft.apply_flag(&entry.text),
-                Some((_, key)) if headers::is_header_key(key) => {
-                    headers::add_rule(&mut draft.headers, key, &entry.text)
+                Some((_, key)) if entry.is_list_item && !draft::is_list_key(key) => {
+                    Err("expected one value, not a list".into())
                 }
-                Some(_) if entry.is_list_item => Err("expected one value, not a list".into()),
                 Some((_, key)) => draft.set(key, &entry.text),
             };
             result.map_err(|why| item.value_error(entry, why))?;
         }
         let location =
             item.location(entries.first().map_or(item.position, |entry| entry.value_position));
-        self.add_route(index, draft).map_err(|why| format!("{location}: {ROUTES_KEY}: {why}"))
+        self.add_route(index, &draft).map_err(|why| format!("{location}: {ROUTES_KEY}: {why}"))
     }
 
-    /// Returns a route with the settings that it inherits from the agent and from its listener.
-    fn new_route(&self, listener: Option<usize>) -> UnvalidatedRoute {
-        let listener = listener.filter(|index| !self.folders.contains_key(index));
-        let host_header = listener.map(|index| &self.settings.listeners[index].host_header);
-        let forwarding = listener.and_then(|index| self.listener_forwarding.get(&index));
-        let is_http = self.http_version.layer4_name().is_none();
-        UnvalidatedRoute {
-            host_header: host_header.unwrap_or(&self.host_header).clone(),
-            forwarding: *forwarding.unwrap_or(&self.forwarding),
-            http_version: if is_http { self.http_version } else { HttpVersion::Auto },
-            tls: self.service_tls.clone(),
-            ..UnvalidatedRoute::default()
-        }
+    /// Returns a route that inherits the settings of `listener`. The protocol and TLS belong to one
+    /// service, so the route takes them from the agent.
+    fn new_route(&self, listener: &ListenerSettings) -> UnvalidatedRoute {
+        let is_http = self.defaults.protocol.layer4_name().is_none();
+        UnvalidatedRoute::new(ListenerSettings {
+            protocol: if is_http { self.defaults.protocol } else { HttpVersion::Auto },
+            tls: self.defaults.tls.clone(),
+            headers: HeaderRules::default(),
+            spa: false,
+            ..listener.clone()
+        })
     }
 
-    fn add_route(&mut self, index: usize, draft: UnvalidatedRoute) -> Result<(), String> {
-        let (Some(prefix), Some(addr)) = (draft.prefix.clone(), draft.addr.clone()) else {
+    fn add_route(&mut self, index: usize, draft: &UnvalidatedRoute) -> Result<(), String> {
+        let (Some(prefix), Some(addr)) = (&draft.prefix, &draft.addr) else {
             return Err("expected a route with the keys path and addr".into());
         };
-        let others = self.routes.for_listener(index);
-        if others.iter().any(|other| other.options.prefix == prefix) {
+        let others = &self.listeners[index].routes;
+        if others.iter().any(|other| other.options.prefix == *prefix) {
             return Err(format!("{prefix} has two routes; remove one of them"));
         }
         if others.len() >= ROUTES_MAX {
             return Err(format!("expected at most {ROUTES_MAX} routes for one listener"));
         }
-        let route = if Folder::is_path(&addr) {
-            folder_route(&prefix, &addr, &draft)
+        let route = if Folder::is_path(addr) {
+            folder_route(prefix, addr, draft)
         } else {
-            self.service_route(index, &prefix, &addr, draft)
+            self.service_route(index, prefix, addr, draft)
         };
         let route = route.map_err(|why| format!("{prefix}: {why}"))?;
-        self.routes.by_listener.entry(index).or_default().push(route);
+        self.listeners[index].routes.push(route);
         Ok(())
     }
 
@@ -180,27 +150,27 @@ impl Agent {
         index: usize,
         prefix: &PathPrefix,
         addr: &str,
-        draft: UnvalidatedRoute,
+        draft: &UnvalidatedRoute,
     ) -> Result<Route, String> {
         let (service, secure) =
             parse_service(addr).map_err(|why| Folder::add_path_hint(addr, why))?;
-        if draft.spa {
-            return Err(super::folder::SPA_NEEDS_FOLDER.into());
+        let settings = &draft.settings;
+        if settings.spa {
+            return Err("spa: applies only to a folder".into());
         }
         if !secure && draft.service_keys.iter().any(|key| key.starts_with("tls.")) {
             return Err(format!("the address {NEEDS_HTTPS}"));
         }
-        let tls = secure.then_some(draft.tls);
-        let transports = self.add_service_transports(tls, &service, &draft.host_header);
+        let tls = secure.then(|| settings.tls.clone());
+        let transports = self.add_service_transports(tls, &service, &settings.host_header);
         let (transport, http2) =
             transports.map_err(|wrong| format!("tls.{}", wrong.join("; tls.")))?;
         let mut options = RouteOptions::new(prefix.clone(), service);
         options.strip_prefix = draft.strip_prefix == Some(true);
         let backend = &mut options.backend;
-        (backend.transport, backend.protocol) =
-            (transport, Some(draft.http_version.to_protocol(http2)));
-        (backend.host_header, backend.headers) = (draft.host_header, draft.headers);
-        draft.forwarding.apply_to_backend(backend);
+        backend.transport = transport;
+        backend.protocol = Some(settings.protocol.to_protocol(http2));
+        settings.apply_to_route(backend);
         backend
             .validate(&self.settings.listeners[index].endpoint)
             .map_err(|why| why.to_string())?;
@@ -219,7 +189,7 @@ impl Agent {
         let paths = rules.map(|rule| rule.map_or(&[][..], |rule: &EndpointRule| &rule.paths));
         let methods = rules.map(|rule| rule.map_or(&[][..], |rule: &EndpointRule| &rule.methods));
         let prefixes = [first, second].map(|index| -> Vec<_> {
-            self.routes.for_listener(index).iter().map(|route| &route.options.prefix).collect()
+            self.listeners[index].routes.iter().map(|route| &route.options.prefix).collect()
         });
         let describe = |key: &str| {
             let (item, other) = (&items[second], items[first].position);
@@ -258,11 +228,12 @@ fn folder_route(
         return Err("strip-prefix: a route to a folder always strips its prefix".into());
     }
     let mut folder = Folder::parse(addr)?;
-    (folder.site.mount_prefix, folder.site.spa) = (Some(prefix.clone()), draft.spa);
+    folder.site.mount_prefix = Some(prefix.clone());
+    folder.site.spa = draft.settings.spa;
     let placeholder = Service { host: "localhost".into(), port: 80 };
     let mut options = RouteOptions::new(prefix.clone(), placeholder);
     options.backend.protocol = Some(Protocol::Http1);
-    options.backend.headers.clone_from(&draft.headers);
+    options.backend.headers.clone_from(&draft.settings.headers);
     Ok(Route { options, folder: Some(folder) })
 }
 

@@ -1,240 +1,121 @@
 //! Listeners for TCP and UDP endpoints (`spec/tcp.md`, `spec/udp.md`).
 
-use super::access::ServiceAccess;
-use super::health_check::{NOT_FOR_TCP, ServiceHealth};
-use super::public_ports::{self, PublicPort};
-use super::{Agent, HttpVersion, KEYS, parse_endpoint_id};
-use crate::config::listener_item::ListenerItem;
-use crate::config::{ConfigErrors, Refusal};
+use super::health_check::NOT_FOR_TCP;
+use super::listener::{Address, ListenerSettings, Target};
+use super::listener_keys::{ListenerKey, ListenerKind, Section};
+use super::{Agent, HttpVersion, parse_endpoint_id};
+use crate::config::Refusal;
+use crate::config::layers::Layers;
 use crate::parse::address::{parse_authority, parse_service, parse_unix_service};
-use crate::parse::suggest::parse_keyword;
-use crate::parse::yaml::Entry;
 use crate::transport::tls::ClientTls;
-use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service, TcpOptions};
-use pico_core::internal::agent::ProxyProtocol;
+use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The settings of an agent's TCP and UDP listeners.
-#[derive(Clone, Default, Debug)]
-pub(super) struct TcpListeners {
-    /// The default for `proxy-protocol`. A listener can override it.
-    pub(super) proxy_protocol: Option<ProxyProtocol>,
-    /// The options of each TCP listener, by endpoint, host and port.
-    options: BTreeMap<(EndpointId, String, u16), TcpOptions>,
-    /// The indexes of the UDP listeners, which can have the address of a TCP listener.
-    udp_indexes: BTreeSet<usize>,
-    /// Those of [`HTTP_KEYS`] that the user has set.
-    pub(super) http_keys: Vec<&'static str>,
-}
-
-impl TcpListeners {
-    /// Returns the options of a listener, or `None` if it serves HTTP.
-    pub(super) fn get(&self, index: usize, listener: &ListenerOptions) -> Option<TcpOptions> {
-        if self.udp_indexes.contains(&index) {
-            let mut options = TcpOptions::default();
-            options.udp = true;
-            return Some(options);
-        }
-        let Service { host, port } = listener.service.clone();
-        self.options.get(&(listener.endpoint.clone(), host, port)).copied()
-    }
-
-    pub(super) fn has_private(&self) -> bool {
-        self.options.values().any(|tcp| tcp.private)
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.options.clear();
-        self.udp_indexes.clear();
-    }
-
-    /// Rejects agent-wide keys that apply to none of the `total` listeners.
-    pub(super) fn reject_unused_keys(&self, total: usize) -> Vec<String> {
-        let unused = self.proxy_protocol.filter(|_| self.options.is_empty());
-        let http_keys = self
-            .http_keys
-            .iter()
-            .filter(|_| self.options.len() + self.udp_indexes.len() == total && total > 0);
-        let why = if self.udp_indexes.is_empty() { ONLY_TCP } else { NO_PROXY_PROTOCOL_FOR_UDP };
-        let unused = unused.map(|_| format!("service.proxy-protocol: {why}"));
-        unused.into_iter().chain(http_keys.map(|key| format!("{key}: {ONLY_HTTP}"))).collect()
-    }
-}
 
 impl Agent {
     /// Replaces all listeners with a TCP listener.
     #[doc(hidden)]
     pub fn set_only_tcp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
-        if !matches!(self.http_version, HttpVersion::Auto | HttpVersion::Tcp) {
+        if !matches!(self.defaults.protocol, HttpVersion::Auto | HttpVersion::Tcp) {
             return Err(Refusal("service.protocol: pico agent tcp supports only tcp".into()));
         }
-        if self.health.is_http() {
+        if self.defaults.health.is_http() {
             return Err(Refusal(format!("service.health-check: {NOT_FOR_TCP}")));
         }
-        self.clear_listeners();
-        self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
-        let access = self.access.clone();
-        self.add_tcp_listener(listener, &access, self.tcp.proxy_protocol)
-            .map_err(|why| Refusal(format!("service.{why}")))?;
-        self.check_only_raw_listener()
+        self.set_only_raw_listener(listener, ListenerKind::Tcp)
     }
 
     /// Replaces all listeners with a UDP listener.
     #[doc(hidden)]
     pub fn set_only_udp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
-        if !matches!(self.http_version, HttpVersion::Auto | HttpVersion::Udp) {
+        if !matches!(self.defaults.protocol, HttpVersion::Auto | HttpVersion::Udp) {
             return Err(Refusal("service.protocol: pico agent udp supports only udp".into()));
         }
-        if self.health.to_check().is_some() {
+        if self.defaults.health.probe.is_some() {
             return Err(Refusal(format!("service.health-check: {NOT_FOR_UDP}")));
         }
+        self.set_only_raw_listener(listener, ListenerKind::Udp)
+    }
+
+    fn set_only_raw_listener(
+        &mut self,
+        listener: Listener,
+        kind: ListenerKind,
+    ) -> Result<(), Refusal> {
         self.clear_listeners();
-        let access = self.access.clone();
-        self.add_udp_listener(listener, &access)
+        self.add_raw_listener(listener, kind, self.defaults.clone())
             .map_err(|why| Refusal(format!("service.{why}")))?;
-        self.check_only_raw_listener()
-    }
-
-    pub(crate) fn has_udp_listeners(&self) -> bool {
-        !self.tcp.udp_indexes.is_empty()
-    }
-
-    fn check_only_raw_listener(&self) -> Result<(), Refusal> {
-        let mut unused = self.tcp.reject_unused_keys(1);
-        if self.service_tls != ClientTls::default() {
+        let mut unused = self.unused_key_errors(1);
+        if self.defaults.tls != ClientTls::default() {
             unused.push(format!("service.tls: {ONLY_HTTP}"));
         }
         if unused.is_empty() { Ok(()) } else { Err(Refusal(unused.join("\n"))) }
     }
 
-    /// Returns whether an item of the `listeners` list is a TCP or UDP listener.
-    pub(super) fn is_tcp_or_udp(&self, item: &ListenerItem) -> bool {
-        self.protocol_of(item).layer4_name().is_some()
-    }
-
-    pub(super) fn protocol_of(&self, item: &ListenerItem) -> HttpVersion {
-        let find =
-            |name| item.entries.iter().find(|entry| entry.name == name && !entry.expands_to_empty);
-        let scheme =
-            find("addr").and_then(|addr| HttpVersion::parse(addr.text.split_once("://")?.0).ok());
-        match find("protocol") {
-            Some(entry) => HttpVersion::parse(&entry.text).unwrap_or_default(),
-            None => scheme.filter(|it| it.layer4_name().is_some()).unwrap_or(self.http_version),
-        }
-    }
-
-    /// Adds a TCP or UDP listener from the `listeners` list, and returns it unless it is invalid.
-    pub(super) fn add_tcp_item(
-        &mut self,
-        item: &ListenerItem,
-        errors: &mut ConfigErrors,
-    ) -> Option<Listener> {
-        let (mut version, mut forwarding) = (self.tcp.proxy_protocol, self.forwarding);
-        let is_udp = self.protocol_of(item) == HttpVersion::Udp;
-        for entry in &item.entries {
-            match entry.name.as_str() {
-                "proxy-protocol" | "retry-for" if entry.expands_to_empty => {}
-                name if is_udp && (name == "proxy-protocol" || ServiceHealth::has_key(name)) => {
-                    errors.add(item.value_error(entry, NOT_FOR_UDP));
-                }
-                "retry-for" => {
-                    item.parse_value(entry, errors, |text| forwarding.set_retry_for(text));
-                }
-                "proxy-protocol" => {
-                    version =
-                        item.parse_value(entry, errors, parse_proxy_protocol).unwrap_or(version);
-                }
-                "endpoint"
-                | "addr"
-                | "protocol"
-                | public_ports::KEY
-                | "access.private"
-                | "access.networks"
-                | "access.deny-networks" => {}
-                other if ServiceHealth::has_key(other) => {}
-                other if KEYS.is_listener_key(other) || super::routes::is_route_key(other) => {
-                    errors.add(item.value_error(entry, ONLY_HTTP));
-                }
-                _ => errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener)),
-            }
-        }
-        let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
-        let (endpoint, addr) = (endpoint?, addr?);
-        let id = item.parse_value(endpoint, errors, parse_tcp_endpoint);
-        let service = item.parse_value(
-            addr,
-            errors,
-            if is_udp { parse_udp_service } else { parse_tcp_service },
-        );
-        let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
-        let mut access = self.access.clone();
-        errors.ok_or_record(access.apply_listener_overrides(item));
-        let is_request =
-            |entry: &&Entry| entry.name == public_ports::KEY && !entry.expands_to_empty;
-        if let Some(entry) = item.entries.iter().find(is_request) {
-            let parse = |text: &str| PublicPort::parse(&listener.endpoint, is_udp, text);
-            let port = item.parse_value(entry, errors, parse).flatten();
-            if port.is_some() && access.private {
-                errors.add(item.value_error(entry, public_ports::PRIVATE_CONFLICT));
-            }
-            self.public_ports.extend(port);
-        }
-        self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
-        if is_udp {
-            let added = self.add_udp_listener(listener.clone(), &access);
-            errors.ok_or_record(
-                added.map_err(|why| format!("{}: {why}", item.location(item.position))),
-            );
-            return Some(listener);
-        }
-        errors.ok_or_record(self.add_health_check(item, true));
-        let added = self.add_tcp_listener(listener.clone(), &access, version);
-        // The listener's own HTTP restrictions were reported above.
-        if self.access.first_http_only_key().is_some() {
-            errors.ok_or_record(
-                added.map_err(|why| format!("{}: service.{why}", item.location(item.position))),
-            );
-        }
-        Some(listener)
-    }
-
-    /// Adds a TCP listener. Fails if `access` has a restriction that raw bytes would bypass.
-    fn add_tcp_listener(
+    /// Adds a TCP or UDP listener. Fails if it has a restriction that raw data would bypass.
+    pub(super) fn add_raw_listener(
         &mut self,
         listener: Listener,
-        access: &ServiceAccess,
-        proxy_protocol: Option<ProxyProtocol>,
+        kind: ListenerKind,
+        mut settings: ListenerSettings,
     ) -> Result<(), String> {
-        if let Some(key) = access.first_http_only_key() {
+        let access = &mut settings.access;
+        let http_key = access.first_http_only_key();
+        let target = if kind == ListenerKind::Udp {
+            if let Some(key) = http_key.or(access.private.then_some("private")) {
+                return Err(format!(
+                    "access.{key}: cannot be enforced on a UDP listener; use access.networks"
+                ));
+            }
+            Target::Udp
+        } else if let Some(key) = http_key {
             return Err(format!("access.{key}: cannot be enforced on a TCP listener"));
-        }
-        let mut options = TcpOptions::default();
-        options.private = access.private;
-        self.set_access_rule(access, &listener.endpoint, None)?;
-        options.proxy_protocol = proxy_protocol;
-        options.half_open = crate::sys::half_open::IS_SUPPORTED;
-        let Service { host, port } = listener.service.clone();
-        self.tcp.options.insert((listener.endpoint.clone(), host, port), options);
-        self.add_listener(listener, None, HttpVersion::Tcp).map_err(|why| why.concat())
+        } else {
+            Target::Tcp(Address::new(&listener.endpoint, &listener.service))
+        };
+        let rule = self.compile_rule(access, &listener.endpoint, None)?;
+        self.add_listener(listener, target, settings, rule).map_err(|why| why.concat())
     }
 
-    /// Adds a UDP listener. Fails if `access` has a restriction that needs credentials.
-    fn add_udp_listener(
-        &mut self,
-        listener: Listener,
-        access: &ServiceAccess,
-    ) -> Result<(), String> {
-        if let Some(key) = access.first_http_only_key().or(access.private.then_some("private")) {
-            return Err(format!(
-                "access.{key}: cannot be enforced on a UDP listener; use access.networks"
-            ));
-        }
-        self.set_access_rule(access, &listener.endpoint, None)?;
-        self.tcp.udp_indexes.insert(self.settings.listeners.len());
-        self.add_listener(listener, None, HttpVersion::Udp).map_err(|why| why.concat())
+    pub(crate) fn has_udp_listeners(&self) -> bool {
+        self.count_udp_listeners() > 0
     }
+
+    /// Returns an error for each agent-wide key that applies to none of the `total` listeners.
+    pub(super) fn unused_key_errors(&self, total: usize) -> Vec<String> {
+        let tcp = self.tcp_listeners().len();
+        let udp = self.count_udp_listeners();
+        let mut errors = Vec::new();
+        if self.defaults.proxy_protocol.is_some() && tcp == 0 {
+            let why = if udp == 0 { ONLY_TCP } else { NO_PROXY_PROTOCOL_FOR_UDP };
+            errors.push(format!("service.proxy-protocol: {why}"));
+        }
+        if total > 0 && tcp + udp == total {
+            errors.extend(self.given_http_keys.iter().map(|key| format!("{key}: {ONLY_HTTP}")));
+        }
+        errors
+    }
+
+    fn count_udp_listeners(&self) -> usize {
+        self.listeners.iter().filter(|listener| matches!(listener.target, Target::Udp)).count()
+    }
+}
+
+/// Returns the agent-wide keys that are set and that have no effect on TCP and UDP listeners.
+/// Restrictions and TLS keys have their own errors.
+pub(super) fn given_http_keys(layers: &Layers) -> Vec<String> {
+    let http_only = |section| {
+        ListenerKey::agent_wide(section)
+            .filter(|row| row.is_http_only() && !row.key.is_security_setting())
+            .map(|row| format!("service.{}", row.name()))
+    };
+    let sections = [Section::Connection, Section::Forwarding, Section::Headers, Section::Health];
+    let mut keys: Vec<_> = sections.into_iter().flat_map(http_only).collect();
+    keys.extend(["service.timeout.body".into(), "service.keep-alive".into()]);
+    keys.extend(http_only(Section::Access));
+    keys.push("access-log.query".into());
+    keys.retain(|key| layers.is_given(key));
+    keys
 }
 
 /// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
@@ -251,12 +132,6 @@ pub fn parse_udp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusa
     Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
 
-/// Parses a `proxy-protocol` value.
-pub(super) fn parse_proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String> {
-    let (v1, v2) = (Some(ProxyProtocol::V1), Some(ProxyProtocol::V2));
-    parse_keyword(text, &[("off", None), ("v1", v1), ("v2", v2)])
-}
-
 /// Parses the ID of a TCP endpoint.
 pub fn parse_tcp_endpoint(text: &str) -> Result<EndpointId, String> {
     let id = parse_endpoint_id(text)?;
@@ -266,7 +141,7 @@ pub fn parse_tcp_endpoint(text: &str) -> Result<EndpointId, String> {
 
 /// Parses the address of a TCP service: a local port, `host:port` or `unix:PATH`, with an optional
 /// `tcp://`.
-fn parse_tcp_service(text: &str) -> Result<Service, String> {
+pub(super) fn parse_tcp_service(text: &str) -> Result<Service, String> {
     let addr = without_scheme(text, "tcp");
     if let Some(socket) = parse_unix_service(addr) {
         return socket;
@@ -290,7 +165,7 @@ fn parse_tcp_service(text: &str) -> Result<Service, String> {
 }
 
 /// Parses the address of a UDP service: a local port, or `host:port` with an optional `udp://`.
-fn parse_udp_service(text: &str) -> Result<Service, String> {
+pub(super) fn parse_udp_service(text: &str) -> Result<Service, String> {
     let addr = without_scheme(text, "udp");
     if addr.contains('/') || parse_unix_service(addr).is_some() {
         return Err("expected a port or HOST:PORT for a UDP service".into());
@@ -302,25 +177,10 @@ fn without_scheme<'a>(addr: &'a str, scheme: &str) -> &'a str {
     addr.split_once("://").filter(|it| it.0.eq_ignore_ascii_case(scheme)).map_or(addr, |it| it.1)
 }
 
-/// The agent-wide keys that have no effect on TCP listeners.
-pub(super) const HTTP_KEYS: &[&str] = &[
-    "service.host-header",
-    "service.forwarded-host",
-    "service.request-headers",
-    "service.response-headers",
-    "service.timeout.body",
-    "service.keep-alive",
-    "service.access.link-lifetime",
-    "service.access.public-paths",
-    "service.access.cors-preflight",
-    "service.access.shared-cache",
-    "access-log.query",
-];
-
-const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP or UDP";
+pub(super) const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP or UDP";
 const PORT_RANGE_MESSAGE: &str = "expected one port, not a range; for each port, run an agent or \
     add a listener with its own endpoint name";
-const NOT_FOR_UDP: &str = "does not apply to UDP listeners";
+pub(super) const NOT_FOR_UDP: &str = "does not apply to UDP listeners";
 const NO_PROXY_PROTOCOL_FOR_UDP: &str = "applies only to TCP listeners; a UDP service cannot get \
     the client's address, so filter clients with access.networks or access.deny-networks";
 pub(super) const ONLY_TCP: &str =

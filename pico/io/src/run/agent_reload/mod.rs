@@ -9,9 +9,7 @@ use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
 use super::watched_file::{self, WatchedFile};
-use crate::config::{
-    AGENT_KEYS, Agent, ListenerAccessRules, Refusal, SavedLogin, Setting, Warning,
-};
+use crate::config::{AGENT_KEYS, Agent, PrivateLinks, Refusal, SavedLogin, Setting, Warning};
 use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::transport::stream::TransportFactory;
@@ -62,7 +60,7 @@ struct Reloader {
     table: ListenerTable,
     profiles: Profiles,
     folders: Folders,
-    access_rules: ListenerAccessRules,
+    links: PrivateLinks,
     exposed_ports: Arc<ExposedPorts>,
     users: UsersFiles,
     token: TokenSource,
@@ -95,7 +93,7 @@ pub(super) fn watch(
         mailboxes,
         profiles,
         folders,
-        access_rules: agent.gates.clone(),
+        links: agent.gates.clone(),
         exposed_ports,
     };
     Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
@@ -110,7 +108,7 @@ impl Reloader {
     /// Loads the configuration and applies it. Applies nothing if it is invalid.
     fn reload(&mut self) -> Result<(), String> {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
-        agent.gates.keep_links(&self.access_rules);
+        agent.gates.keep_links(&self.links);
         let mut fixed = keys_requiring_restart(&self.reload.settings, &settings);
         self.folders.reload(&mut agent, &self.mailboxes).map_err(|why| why.to_string())?;
         let entries = listener_entries(&agent, &mut self.profiles);
@@ -130,7 +128,7 @@ impl Reloader {
                 self.mailboxes.send_to_workers(Message::Token(BearerToken(token)));
             }
         }
-        self.access_rules.clone_from(&agent.gates);
+        self.links.clone_from(&agent.gates);
         self.users.track_only(&agent.users);
         let differences = self.table.reconcile(entries);
         let changes: Vec<_> =

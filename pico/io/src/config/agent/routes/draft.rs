@@ -1,33 +1,28 @@
 //! The syntax of one route: its keys, and the short form `PATH=SERVICE,OPTION`.
 
-use crate::config::agent::forwarding::Forwarding;
-use crate::config::agent::host_header::parse_host_header;
-use crate::config::agent::http_version::HttpVersion;
-use crate::config::tls::{name, set_file};
+use crate::config::agent::listener::ListenerSettings;
+use crate::config::agent::listener_keys::{ListenerKey, ListenerKind, Scope};
 use crate::config::value::flag;
 use crate::parse::suggest::unknown_key_error;
-use crate::transport::tls::ClientTls;
-use pico_core::agent::{HostHeader, PathPrefix};
-use pico_core::internal::agent::HeaderRules;
+use pico_core::agent::PathPrefix;
 use pico_core::internal::rules::{check_literal_path, clean};
 
 /// The settings of a route, before they are checked against each other.
-#[derive(Clone, Default, Debug)]
-pub(super) struct UnvalidatedRoute {
+#[derive(Clone, Debug)]
+pub(in crate::config::agent) struct UnvalidatedRoute {
     pub(super) prefix: Option<PathPrefix>,
     pub(super) addr: Option<String>,
     pub(super) strip_prefix: Option<bool>,
-    pub(super) spa: bool,
-    pub(super) host_header: HostHeader,
-    pub(super) forwarding: Forwarding,
-    pub(super) http_version: HttpVersion,
-    pub(super) tls: ClientTls,
-    pub(super) headers: HeaderRules,
+    pub(super) settings: ListenerSettings,
     /// The keys that have been set and that do not apply to a folder.
-    pub(super) service_keys: Vec<String>,
+    pub(super) service_keys: Vec<&'static str>,
 }
 
 impl UnvalidatedRoute {
+    pub(super) const fn new(settings: ListenerSettings) -> Self {
+        Self { prefix: None, addr: None, strip_prefix: None, settings, service_keys: Vec::new() }
+    }
+
     /// Applies `PATH=SERVICE`, followed by options after commas. An option is `KEY=VALUE`, or `KEY`
     /// for `KEY=true`.
     pub(super) fn apply_flag(&mut self, text: &str) -> Result<(), String> {
@@ -55,7 +50,7 @@ impl UnvalidatedRoute {
                     self.set(key.trim(), &clean(value))
                         .map_err(|why| add_key_to_error(key.trim(), why))?;
                 }
-                None if KEYS.contains(&option) && !SWITCHES.contains(&option) => {
+                None if needs_value(option) => {
                     return Err(format!("expected {option}=VALUE"));
                 }
                 None => self.set(option, "true")?,
@@ -70,36 +65,47 @@ impl UnvalidatedRoute {
             "path" => self.prefix = Some(parse_prefix(&clean(text))?),
             "addr" => self.addr = Some(clean(text)),
             "strip-prefix" | "strip" => self.strip_prefix = Some(flag(text)?),
-            "spa" => self.spa = flag(text)?,
-            _ => {
-                self.set_service_key(key, text)?;
-                self.service_keys.push(key.into());
-            }
+            _ => self.set_listener_key(key, text)?,
         }
         Ok(())
     }
 
-    fn set_service_key(&mut self, key: &str, text: &str) -> Result<(), String> {
-        match key {
-            "host-header" => parse_host_header(text).map(|found| self.host_header = found),
-            "forwarded-host" => self.forwarding.set_host(text),
-            "retry-for" => self.forwarding.set_retry_for(text),
-            "protocol" => {
-                let version = HttpVersion::parse(text).ok().filter(|it| it.layer4_name().is_none());
-                let wrong = || format!("expected auto, http1, h2c or h2, not {text:?}");
-                version.map(|found| self.http_version = found).ok_or_else(wrong)
-            }
-            "tls.root-cas" => set_file(&mut self.tls.root_cas, text),
-            "tls.cert" => set_file(&mut self.tls.cert, text),
-            "tls.key" => set_file(&mut self.tls.key, text),
-            "tls.server-name" => name(&mut self.tls.server_name, text),
-            "tls.insecure-skip-verify" => flag(text).map(|found| self.tls.insecure = found),
-            _ if key.starts_with("access.") || key.starts_with("health-check") => {
-                Err("applies to a whole listener, not to one of its routes".into())
-            }
-            _ => Err(unknown_key_error(key, KEYS.iter().copied())),
+    fn set_listener_key(&mut self, name: &str, text: &str) -> Result<(), String> {
+        let row = find_key(name).ok_or_else(|| key_error(name))?;
+        let result = row.key.set(&mut self.settings, text);
+        if name == "protocol" && (result.is_err() || self.settings.protocol.layer4_name().is_some())
+        {
+            return Err(format!("expected auto, http1, h2c or h2, not {text:?}"));
         }
+        if !row.applies_to(ListenerKind::Folder) {
+            self.service_keys.push(row.name());
+        }
+        result
     }
+}
+
+/// Returns whether a route's key can have several values.
+pub(super) fn is_list_key(name: &str) -> bool {
+    find_key(name).is_some_and(|row| row.key.is_list())
+}
+
+/// Returns whether a route has the key `name`, and the key is not a switch.
+fn needs_value(name: &str) -> bool {
+    matches!(name, "path" | "addr")
+        || find_key(name).is_some_and(|row| row.key.placeholder() != "true|false")
+}
+
+fn find_key(name: &str) -> Option<&'static ListenerKey> {
+    ListenerKey::find(name).filter(|key| key.has_scope(Scope::Route))
+}
+
+/// Returns the error for a key that a route cannot have.
+fn key_error(name: &str) -> String {
+    if name.starts_with("access.") || name.starts_with("health-check") {
+        return "applies to a whole listener, not to one of its routes".into();
+    }
+    let keys = ListenerKey::all().filter(|key| key.has_scope(Scope::Route)).map(ListenerKey::name);
+    unknown_key_error(name, ["path", "addr", "strip-prefix"].into_iter().chain(keys))
 }
 
 /// Adds an option's key to an error that does not name it.
@@ -146,21 +152,3 @@ fn parse_prefix(text: &str) -> Result<PathPrefix, String> {
 const HEADERS_NEED_MAPPING: &str = "--request-header and --response-header apply to all routes; \
     for one route, write it in a configuration file with the keys path, addr and request-headers \
     or response-headers";
-const SWITCHES: [&str; 3] = ["strip-prefix", "spa", "tls.insecure-skip-verify"];
-const KEYS: &[&str] = &[
-    "path",
-    "addr",
-    "strip-prefix",
-    "spa",
-    "host-header",
-    "forwarded-host",
-    "request-headers",
-    "response-headers",
-    "retry-for",
-    "protocol",
-    "tls.root-cas",
-    "tls.cert",
-    "tls.key",
-    "tls.server-name",
-    "tls.insecure-skip-verify",
-];
