@@ -1,5 +1,7 @@
 //! The files of the dashboard, which are embedded in the binary.
 
+use pico_core::internal::rules::{KEYS, Key};
+use serde_json::{Value, json};
 use std::sync::LazyLock;
 
 pub(super) const INDEX_HTML: &str = include_str!("page/index.html");
@@ -44,7 +46,7 @@ const MODULES: [&str; 24] = [
 
 /// The modules without their `import` statements. The released `Page` type has only one script.
 pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    let mut script = String::new();
+    let mut script = format!("const RULE_KEYS = {};\n", rule_keys());
     let mut is_import = false;
     for line in MODULES.iter().flat_map(|module| module.lines()) {
         is_import |= line.starts_with("import ");
@@ -55,3 +57,10 @@ pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
     }
     script
 });
+
+/// Describes the keys of a rule for the form in `rules.js`.
+fn rule_keys() -> Value {
+    let describe =
+        |key: &Key| json!({"name": key.name, "help": key.help, "item": key.item_placeholder()});
+    KEYS.iter().map(describe).collect()
+}

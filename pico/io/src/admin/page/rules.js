@@ -1,4 +1,7 @@
 // The access rules that are managed at run time.
+//
+// page.rs defines RULE_KEYS from the server's table. Each key has a `name`, a `help` text and, unless
+// it is a switch, the kind of each `item` of its list.
 
 import { objectPath, save, send } from "./api.js";
 import { card, commaList, cursorPager, detail, table } from "./components.js";
@@ -11,7 +14,10 @@ import { manageHeading, objectFilters, objectParameters } from "./manage.js";
 
 const ACCESS_MODES = { "": "Server default", public: "Public", basic: "Password", login: "Login", token: "Token" };
 
-const KEYS_BESIDE_DENYLIST = ["access", "networks", "methods", "paths", "public-paths", "cors-preflight", "passthrough", "shared-cache"];
+const KEYS_BESIDE_DENYLIST = ["access", ...RULE_KEYS.map(({ name }) => name).filter((name) => name !== "deny-networks")];
+
+/** Paths can contain commas, and accounts can also contain spaces. */
+const ITEM_SEPARATORS = { PATH: /,?\s+/, ACCOUNT: /\r?\n/ };
 
 /** A rule with only a denylist inherits without the key. */
 const inherits = (rule) => rule.inherit || (rule["deny-networks"] && !KEYS_BESIDE_DENYLIST.some((key) => rule[key]));
@@ -46,39 +52,34 @@ export async function rulesView(loader, { query }) {
 
 function editRule(rule) {
   const listField = (label, name, hint, placeholder = "All") => textField(label, { name, value: rule?.[name]?.join("\n"), placeholder }, hint);
+  const switchField = (label, name, off = "Off", on = "On") => choiceField(label, name, { "": off, on }, rule?.[name] && "on");
+  const fields = h("div", {},
+    !rule && inputField("Endpoint", { name: "endpoint", required: true }, "An endpoint or NAME-*"),
+    choiceField("Wider rules", "inherit", { on: "Also apply (inherit)", "": "Are replaced by this rule" }, !rule || inherits(rule) ? "on" : ""),
+    h("div", { class: "pairs" }, choiceField("Access", "access", ACCESS_MODES, rule?.access), switchField("TLS passthrough", "passthrough")),
+    h("div", { class: "pairs" },
+      listField("Users", "users", "One NAME:PASSWORD per line. A name alone keeps its password.", "None"),
+      listField("Allowed logins", "allow", "One per line, such as *@example.com or group:support", "None")),
+    h("div", { class: "pairs" },
+      listField("Public paths", "public-paths", "These need no credentials", "None"),
+      switchField("CORS preflights", "cors-preflight", "Need credentials", "Public")),
+    h("div", { class: "pairs" },
+      listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
+      listField("Denied networks", "deny-networks", "Refused even if they are allowed", "None")),
+    switchField("Caching by a CDN", "shared-cache", "Off if networks are restricted", "Allowed for these networks"),
+    h("div", { class: "pairs" }, listField("Methods", "methods", "Such as POST"), listField("Paths", "paths", "Such as /hooks/*")));
+  // Saving replaces the whole rule, so every key needs a field.
+  for (const { name, help, item } of RULE_KEYS) {
+    if (!fields.querySelector(`[name="${name}"]`)) fields.append(item ? listField(name, name, help, "") : switchField(help, name));
+  }
   openForm({
     title: rule ? `Edit rule for ${rule.endpoint}` : "Create rule",
-    fields: [
-      !rule && inputField("Endpoint", { name: "endpoint", required: true }, "An endpoint or NAME-*"),
-      choiceField("Wider rules", "inherit", { on: "Also apply (inherit)", "": "Are replaced by this rule" }, !rule || inherits(rule) ? "on" : ""),
-      h("div", { class: "pairs" },
-        choiceField("Access", "access", ACCESS_MODES, rule?.access),
-        choiceField("TLS passthrough", "passthrough", { "": "Off", on: "On" }, rule?.passthrough && "on")),
-      h("div", { class: "pairs" },
-        listField("Users", "users", "One NAME:PASSWORD per line. A name alone keeps its password.", "None"),
-        listField("Allowed logins", "allow", "One per line, such as *@example.com or group:support", "None")),
-      h("div", { class: "pairs" },
-        listField("Public paths", "public-paths", "These need no credentials", "None"),
-        choiceField("CORS preflights", "preflight", { "": "Need credentials", on: "Public" }, rule?.["cors-preflight"] && "on")),
-      h("div", { class: "pairs" },
-        listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
-        listField("Denied networks", "deny-networks", "Refused even if they are allowed", "None")),
-      choiceField("Caching by a CDN", "cache", { "": "Off if networks are restricted", on: "Allowed for these networks" }, rule?.["shared-cache"] && "on"),
-      h("div", { class: "pairs" }, listField("Methods", "methods", "Such as POST"), listField("Paths", "paths", "Such as /hooks/*")),
-    ],
+    fields: [...fields.children],
     submit: (values) => save(objectPath("rules", rule?.endpoint ?? values.endpoint.trim()), rule, {
       access: values.access || undefined,
-      inherit: values.inherit === "on",
-      passthrough: values.passthrough === "on",
       users: splitItems(values.users, /\r?\n/),
-      allow: splitItems(values.allow, /\r?\n/),
-      "public-paths": splitItems(values["public-paths"], /,?\s+/),
-      "cors-preflight": values.preflight === "on",
-      networks: splitItems(values.networks),
-      "shared-cache": values.cache === "on",
-      "deny-networks": splitItems(values["deny-networks"]),
-      methods: splitItems(values.methods),
-      paths: splitItems(values.paths, /,?\s+/),
+      ...Object.fromEntries(RULE_KEYS.map(({ name, item }) =>
+        [name, item ? splitItems(values[name], ITEM_SEPARATORS[item]) : values[name] === "on"])),
     }),
   });
 }
