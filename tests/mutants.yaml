@@ -849,8 +849,8 @@
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: rate-limit-allows-twice-its-burst
   file: core/src/access/quotas/rates.rs
-  find: limit.refill_interval() > now + SECOND {
-  replace: limit.refill_interval() > now + SECOND * 2 {
+  find: holds(now, limit.refill_interval(), SECOND)
+  replace: holds(now, limit.refill_interval(), SECOND * 2)
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
   file: core/src/node/worker/sockets.rs
@@ -1430,8 +1430,8 @@
   killed-by: { tests: [server::managed_rules] }
 - name: any-endpoint-proves-a-claim
   file: core/src/node/api/domains/cluster_names.rs
-  find: owning_tenant(it.as_str()) == tenant
-  replace: owning_tenant(it.as_str()).len() + tenant.len() > 0
+  find: owning_tenant(endpoint.as_str()) == tenant
+  replace: owning_tenant(endpoint.as_str()).len() + tenant.len() > 0
   killed-by: { tests: [server::domains] }
 - name: a-late-proof-restores-a-claim
   file: core/src/cluster/management/domain.rs
@@ -1938,8 +1938,8 @@
   killed-by: { tests: [server::management] }
 - name: new-tenant-inherits-credentials
   file: core/src/cluster/management/index.rs
-  find: "it.epoch == entry.generation"
-  replace: "it.epoch >= entry.generation"
+  find: "tenant.epoch == entry.generation"
+  replace: "tenant.epoch >= entry.generation"
   killed-by: { tests: [server::management] }
 - name: change-is-confirmed-before-workers-enforce-it
   file: core/src/node/control_plane/confirmations.rs
@@ -1985,8 +1985,8 @@
   killed-by: { tests: [server::login, simulator::login] }
 - name: login-returns-to-another-host
   file: core/src/node/model/login/target.rs
-  find: "it.starts_with('/')"
-  replace: "!it.is_empty()"
+  find: "page.starts_with('/')"
+  replace: "!page.is_empty()"
   killed-by: { tests: [server::login] }
 - name: session-never-expires
   file: core/src/node/model/login/session.rs
@@ -1996,7 +1996,7 @@
 - name: sibling-host-uses-the-session
   file: core/src/node/model/login/site.rs
   find: '!head.fields.all("origin").all(is_own)'
-  replace: '!head.fields.all("origin").all(|it| is_own(it) || !it.is_empty())'
+  replace: '!head.fields.all("origin").all(|origin| is_own(origin) || !origin.is_empty())'
   killed-by: { tests: [server::login] }
 - name: future-dated-session-outlives-its-revocation
   file: core/src/node/worker/authorizer/holders.rs
@@ -2283,7 +2283,7 @@
   killed-by: { tests: [server::inherit] }
 - name: shortcut-takes-a-tenants-tunnel
   file: core/src/node/connections/tunnel/agent/opening.rs
-  find: "|it| it.tunnels.is_some()"
+  find: "|limits| limits.tunnels.is_some()"
   replace: "|_| false"
   killed-by: { tests: [server::credentials] }
 
@@ -2305,8 +2305,8 @@
   killed-by: { tests: [server::credentials] }
 - name: pattern-can-exceed-its-grant
   file: core/src/access/auth.rs
-  find: "|it| it.covers(pattern)"
-  replace: "|it| it.covers(pattern) || true"
+  find: "|granted| granted.covers(pattern)"
+  replace: "|granted| granted.covers(pattern) || true"
   killed-by: { tests: [server::credentials] }
 - name: stored-credential-exceeds-its-tenant
   file: core/src/access/auth/principal.rs
@@ -2325,12 +2325,8 @@
   killed-by: { tests: [server::credentials] }
 - name: revocation-applies-to-every-issuer
   file: core/src/access/auth/revocation.rs
-  find: |-
-    is_named
-                && self
-                    .name
-                    .issuer()
-  replace: "is_named && self.name.issuer().filter(|_| false)"
+  find: self.name.issuer().is_none_or(
+  replace: self.name.issuer().filter(|_| false).is_none_or(
   killed-by: { tests: [server::revocations] }
 - name: revoked-address-depends-on-its-case
   file: core/src/access/auth/revocation.rs
@@ -2344,7 +2340,7 @@
   killed-by: { tests: [server::credentials] }
 - name: revocation-misses-a-postdated-credential
   file: core/src/node/api/management/machine.rs
-  find: "|it| it.issued > at"
+  find: "|credential| credential.issued > at"
   replace: "|_| false"
   killed-by: { tests: [server::credentials] }
 - name: revocation-is-confirmed-before-workers-enforce-it
@@ -2456,8 +2452,8 @@
   killed-by: { tests: [e2e::access] }
 - name: stale-datagram-is-delivered
   file: core/src/protocols/udp/framing.rs
-  find: now.since(it.arrived) > QUEUE_DELAY_MAX
-  replace: now.since(it.arrived) > QUEUE_DELAY_MAX * 9
+  find: now.since(batch.arrived) > QUEUE_DELAY_MAX
+  replace: now.since(batch.arrived) > QUEUE_DELAY_MAX * 9
   killed-by: { tests: [server::tcp] }
 - name: active-flow-is-evicted
   file: core/src/protocols/udp/eviction.rs
@@ -2616,8 +2612,8 @@
   killed-by: { tests: [server::wildcards] }
 - name: any-alias-delegates-the-challenges
   file: core/src/node/api/domains/checker.rs
-  find: "it.eq_ignore_ascii_case(&target)"
-  replace: "!it.is_empty() && !target.is_empty()"
+  find: "challenge.eq_ignore_ascii_case(&target)"
+  replace: "!challenge.is_empty() && !target.is_empty()"
   killed-by: { tests: [server::wildcards] }
 
 # The laws of protection, each with the behavior of version 0.1.4
@@ -2680,8 +2676,8 @@
   killed-by: { simulator: replay ../found/stop-dated-in-the-future.yaml }
 - name: unreachable-node-is-not-listed
   file: core/src/node/api/problems/conditions.rs
-  find: own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
-  replace: own.unreachable_nodes = unreachable.take(0).map(|it| it.name.clone()).collect();
+  find: own.unreachable_nodes = unreachable.map(|missing| missing.name.clone()).collect();
+  replace: own.unreachable_nodes = unreachable.take(0).map(|missing| missing.name.clone()).collect();
   killed-by: { tests: [server::known_nodes] }
 - name: restarted-node-stays-dead
   file: core/src/node/model/roster.rs

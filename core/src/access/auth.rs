@@ -57,8 +57,8 @@ impl Grant {
     /// cover, as `alice-*` matches `alice-x.bob`.
     pub(crate) fn is_foreign_subdomain(&self, endpoint: &EndpointId) -> bool {
         let Some((_, parent)) = endpoint.as_str().rsplit_once('.') else { return false };
-        let allows = |it: &EndpointPattern| {
-            it.matches_text(parent) || it.matches_with_explicit_parent(endpoint)
+        let allows = |pattern: &EndpointPattern| {
+            pattern.matches_text(parent) || pattern.matches_with_explicit_parent(endpoint)
         };
         !self.endpoints.iter().any(allows)
     }
@@ -128,7 +128,7 @@ impl EndpointPattern {
     /// allows. With `subdomains`, a pattern that names a last label also allows endpoints below that
     /// label, as `a-x.b` does and `a-*` does not.
     pub(crate) fn is_within(&self, grant: &[Self], subdomains: bool) -> bool {
-        let is_covered = |pattern: &Self| grant.iter().any(|it| it.covers(pattern));
+        let is_covered = |pattern: &Self| grant.iter().any(|granted| granted.covers(pattern));
         let parent = self.0.rsplit_once('.').filter(|_| subdomains && !grant.contains(self));
         is_covered(self) && parent.is_none_or(|(_, label)| is_covered(&Self(label.into())))
     }
@@ -196,26 +196,29 @@ mod tests {
     /// Returns all texts of up to `length` of these characters.
     fn texts(alphabet: &str, length: usize) -> Vec<String> {
         let shorter = if length == 0 { Vec::new() } else { texts(alphabet, length - 1) };
-        let longer =
-            shorter.iter().flat_map(|it| alphabet.chars().map(move |c| alloc::format!("{it}{c}")));
+        let longer = shorter
+            .iter()
+            .flat_map(|prefix| alphabet.chars().map(move |c| alloc::format!("{prefix}{c}")));
         longer.chain([String::new()]).collect()
     }
 
     #[test]
     fn a_pattern_within_a_grant_adds_no_endpoint_to_that_grant() {
         let patterns: Vec<_> =
-            texts("ab-.*", 5).iter().filter_map(|it| EndpointPattern::parse(it).ok()).collect();
+            texts("ab-.*", 5).iter().filter_map(|text| EndpointPattern::parse(text).ok()).collect();
         let ids: Vec<EndpointId> =
-            texts("ab-.", 6).iter().filter_map(|it| it.parse().ok()).collect();
+            texts("ab-.", 6).iter().filter_map(|text| text.parse().ok()).collect();
         let allows = |grant: &Grant, id: &EndpointId, subdomains: bool| {
             grant.covers(id) && !(subdomains && grant.is_foreign_subdomain(id))
         };
         for own in ["a a-*", "*", "*.a", "a.*", "a*b b", "a-*.b", "a* *b", "a.b"] {
-            let endpoints = own.split(' ').map(|it| EndpointPattern::parse(it).unwrap()).collect();
+            let endpoints =
+                own.split(' ').map(|text| EndpointPattern::parse(text).unwrap()).collect();
             let parent = Grant { endpoints, ..Grant::default() };
             for subdomains in [false, true] {
                 // Patterns can allow more together than alone, so the child has all of them.
-                let within = |it: &&EndpointPattern| it.is_within(&parent.endpoints, subdomains);
+                let within =
+                    |child: &&EndpointPattern| child.is_within(&parent.endpoints, subdomains);
                 let endpoints = patterns.iter().filter(within).cloned().collect();
                 let child = Grant { endpoints, ..Grant::default() };
                 for id in &ids {

@@ -47,7 +47,7 @@ impl PrivateLink {
         let words = text.split(|byte| !byte.is_ascii_alphanumeric());
         let mut words = words.filter(|word| word.len() >= self.key.len());
         words.any(|word| {
-            word.to_ascii_lowercase().windows(self.key.len()).any(|it| self.matches_key(it))
+            word.to_ascii_lowercase().windows(self.key.len()).any(|window| self.matches_key(window))
         })
     }
 

@@ -49,7 +49,10 @@ impl Handovers {
             handover.drain_deadline <= now || !tunnels.is_serving(handover.predecessor)
         };
         self.0.retain(|id, all| {
-            due.extend(all.extract_if(.., |it| is_due(*id, it)).map(|it| it.predecessor));
+            due.extend(
+                all.extract_if(.., |handover| is_due(*id, handover))
+                    .map(|handover| handover.predecessor),
+            );
             !all.is_empty()
         });
         io.timers.schedule(Timer::Handovers, (!self.0.is_empty()).then(|| now + CHECK_INTERVAL));

@@ -31,7 +31,8 @@ impl HeaderRules {
     #[must_use]
     pub fn merged_with_parent(&self, parent: &Self) -> Self {
         let merge = |own: &[HeaderRule], parent: &[HeaderRule]| {
-            let is_kept = |rule: &&HeaderRule| !own.iter().any(|it| it.matches_name(&rule.name));
+            let is_kept =
+                |rule: &&HeaderRule| !own.iter().any(|own_rule| own_rule.matches_name(&rule.name));
             parent.iter().filter(is_kept).chain(own).cloned().collect()
         };
         Self {
@@ -80,7 +81,8 @@ impl HeaderRules {
         if *method == Method::TRACE {
             return;
         }
-        for HeaderRule { name, value, .. } in self.request.iter().filter(|it| !it.value.is_empty())
+        for HeaderRule { name, value, .. } in
+            self.request.iter().filter(|rule| !rule.value.is_empty())
         {
             if !value.contains(CLIENT_IP) {
                 fields.push(name.as_bytes(), value.as_bytes());

@@ -40,7 +40,8 @@ pub(super) fn client_address(head: &RequestHead) -> SocketAddr {
         return tcp::call::parse_addresses(head).source;
     }
     // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
-    let last_hop = || head.fields.all("x-forwarded-for").last()?.rsplit(|it| *it == b',').next();
+    let last_hop =
+        || head.fields.all("x-forwarded-for").last()?.rsplit(|byte| *byte == b',').next();
     let client = head.fields.get(rules::CLIENT_IP_HEADER).or_else(last_hop);
     let ip = client.and_then(|text| parse_forwarded_ip(text.trim_ascii()));
     SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0)

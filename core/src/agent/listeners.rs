@@ -237,17 +237,19 @@ impl Listeners {
         head: &RequestHead,
     ) -> Option<&Backend> {
         let listeners = self.keys_by_id.values().map(|key| self.get(*key));
-        listeners.filter(|it| it.endpoint == *endpoint && it.tcp.is_none()).find_map(|listener| {
-            let taken = listener.routes.backend_that_served(head).into_iter();
-            taken.chain(listener.backends()).find(|backend| backend.name == service)
-        })
+        listeners
+            .filter(|listener| listener.endpoint == *endpoint && listener.tcp.is_none())
+            .find_map(|listener| {
+                let taken = listener.routes.backend_that_served(head).into_iter();
+                taken.chain(listener.backends()).find(|backend| backend.name == service)
+            })
     }
 
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
     pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
             status.unreachable_services +=
-                self.get(key).backends().filter(|it| it.unreachable).count();
+                self.get(key).backends().filter(|backend| backend.unreachable).count();
         }
     }
 
@@ -347,7 +349,7 @@ impl Listener {
             listener.access_rule.as_ref()?.restrictions().find(|kind| kind.is_credential())
         };
         // A tunnel is registered as either public or private, and for one protocol.
-        let kind = |it: &Self| it.tcp.map(|tcp| (tcp.private, tcp.udp));
+        let kind = |listener: &Self| listener.tcp.map(|tcp| (tcp.private, tcp.udp));
         self.endpoint == new.endpoint
             && kind(self) == kind(new)
             && credentials(self) == credentials(new)

@@ -147,7 +147,9 @@ impl AgentMachine {
                 self.resume_after_password_check(calls, result.decision());
             }
             Message::StatusRequest => self.report_status(false),
-            Message::CaptureAck => self.calls.recorder.iter_mut().for_each(|it| it.on_batch_ack()),
+            Message::CaptureAck => {
+                self.calls.recorder.iter_mut().for_each(|recorder| recorder.on_batch_ack())
+            }
             Message::Replay(request) => {
                 self.with_call_context(|services, cx| replay::start(services, cx, *request));
             }
@@ -319,7 +321,12 @@ impl AgentMachine {
     /// calls without sending them.
     #[cold]
     fn report_full_tunnel(&mut self, conn: ConnId, listener: ListenerKey) {
-        if self.tunnels.uplinks.tunnel(conn).is_some_and(|it| it.rpc().is_peer_at_stream_limit()) {
+        if self
+            .tunnels
+            .uplinks
+            .tunnel(conn)
+            .is_some_and(|tunnel| tunnel.rpc().is_peer_at_stream_limit())
+        {
             let endpoint = &self.listeners.get(listener).backend.endpoint;
             self.io.report_limit(ResourceLimit::AgentStreams, Some(endpoint));
         }

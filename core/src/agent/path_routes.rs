@@ -46,7 +46,8 @@ impl PathRoutes {
         for RouteOptions { prefix, strip_prefix, backend: options } in wanted {
             let same = old.iter().position(|route| route.prefix == *prefix);
             let same = same.map(|at| old.swap_remove(at).backend);
-            let kept = same.as_ref().and_then(|it| it.with_options(options, options.name()));
+            let kept =
+                same.as_ref().and_then(|backend| backend.with_options(options, options.name()));
             let mut backend = kept.unwrap_or_else(|| {
                 self.retired_backends.extend(same);
                 let key = keys.allocate(listener);

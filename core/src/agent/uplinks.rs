@@ -243,7 +243,7 @@ impl Uplinks {
         tcp: Option<TcpOptions>,
         mut more: Fields,
     ) {
-        if let Some(at) = tcp.filter(|it| !it.udp).and(self.registration(conn)) {
+        if let Some(at) = tcp.filter(|tcp| !tcp.udp).and(self.registration(conn)) {
             self.resumption_key(at.listener).write_header(&mut more);
             DurationHeaderName::Uptime.write(io.now().since(self.started), &mut more);
         }
@@ -425,7 +425,8 @@ impl Uplinks {
         fault: Fault,
     ) -> Option<UplinkEvent> {
         // A node resets a tunnel that has stalled. Report the stall, which is the cause.
-        let stalled = self.tunnel(conn).is_some_and(|it| it.rpc().is_ping_overdue(io.now()));
+        let stalled =
+            self.tunnel(conn).is_some_and(|tunnel| tunnel.rpc().is_ping_overdue(io.now()));
         io.set_lost(conn, if stalled && fault == Fault::Reset { Fault::TimedOut } else { fault });
         if self.tunnel(conn).is_none() {
             return self.abort_attempt(io, conn, DisconnectReason::Fault(fault));

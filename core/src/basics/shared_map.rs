@@ -62,7 +62,9 @@ impl<V> SharedMap<V> {
         let mut keys = Vec::new();
         let groups = changed_children(items(Some(&self.root)), items(Some(&before.root)));
         for (new, old) in groups.flat_map(|(new, old)| changed_children(new, old)) {
-            let is_kept = |key, value| find(old, key).is_some_and(|it| core::ptr::eq(it, value));
+            let is_kept = |key, value| {
+                find(old, key).is_some_and(|old_value| core::ptr::eq(old_value, value))
+            };
             let set = new.iter().filter(|(key, value)| !is_kept(key, Arc::as_ptr(value)));
             let removed = old.iter().filter(|(key, _)| find(new, key).is_none());
             keys.extend(set.chain(removed).map(|(key, _)| &**key));

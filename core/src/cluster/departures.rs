@@ -40,7 +40,8 @@ pub(crate) fn record(
     records.put(Kind::DEPARTURE, address.as_bytes(), id.as_bytes(), expires)?;
     let mut changed: Vec<Record> =
         records.record(Kind::DEPARTURE, address.as_bytes()).into_iter().cloned().collect();
-    let watermark = Watermark::all(records).find(|it| it.address == address && it.node == id);
+    let watermark = Watermark::all(records)
+        .find(|watermark| watermark.address == address && watermark.node == id);
     if let Some(watermark) = watermark {
         watermark.delete(records);
         changed.extend(Watermark::record_at(records, address).cloned());

@@ -26,9 +26,10 @@ pub struct Agent(machine::AgentMachine);
 wrap_host!(
     Agent,
     Letter,
-    |it, now, input| _ = input.translate(|old| Some(old.into())).map(|new| it.0.handle(now, new)),
-    |it, now| it.0.tick(now),
-    |it| core::iter::from_fn(|| it.0.poll()).find_map(|action| action.translate(|_| None))
+    |agent, now, input| _ =
+        input.translate(|old| Some(old.into())).map(|new| agent.0.handle(now, new)),
+    |agent, now| agent.0.tick(now),
+    |agent| core::iter::from_fn(|| agent.0.poll()).find_map(|action| action.translate(|_| None))
 );
 
 impl Agent {

@@ -10,7 +10,9 @@ impl Grant {
     /// Returns whether the token is a tenant's credential. Its name is then that of the tenant.
     #[doc(hidden)]
     pub fn is_credential(&self) -> bool {
-        self.subject.as_ref().is_some_and(|it| it.split_issuer().1 == Some(CREDENTIAL_ISSUER))
+        self.subject
+            .as_ref()
+            .is_some_and(|subject| subject.split_issuer().1 == Some(CREDENTIAL_ISSUER))
     }
 }
 

@@ -27,9 +27,9 @@ pub struct Worker(worker::Worker, Collector);
 wrap_host!(
     Worker,
     Letter,
-    |it, now, input| it.1.handle(&mut it.0, now, input),
-    |it, now| it.1.tick(&mut it.0, now),
-    |it| it.1.poll(&mut it.0)
+    |worker, now, input| worker.1.handle(&mut worker.0, now, input),
+    |worker, now| worker.1.tick(&mut worker.0, now),
+    |worker| worker.1.poll(&mut worker.0)
 );
 
 impl Worker {
@@ -83,12 +83,12 @@ pub struct Node(crate::node::control_plane::ControlPlane, WholeList);
 wrap_host!(
     Node,
     Letter,
-    |it, now, input| _ =
-        input.translate(status::to_control_plane).map(|input| it.0.handle(now, input)),
-    |it, now| it.0.tick(now),
-    |it| loop {
-        let action = it.1.poll(&mut it.0)?;
-        if let Some(action) = status::from_node(&mut it.0, it.1.workers, action) {
+    |node, now, input| _ =
+        input.translate(status::to_control_plane).map(|input| node.0.handle(now, input)),
+    |node, now| node.0.tick(now),
+    |node| loop {
+        let action = node.1.poll(&mut node.0)?;
+        if let Some(action) = status::from_node(&mut node.0, node.1.workers, action) {
             return Some(action);
         }
     }

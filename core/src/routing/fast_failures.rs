@@ -64,11 +64,13 @@ impl FastFailureTracker {
         let mut usable =
             group.iter().filter(|one| is_usable(one.place) && !ranks.contains_key(&one.place));
         *weight = usable.clone().map(|one| one.weight).fold(0, u32::saturating_add);
-        if usable.all(|one| targets.get(&one.place).is_some_and(|it| it.is_suspect(now))) {
+        if usable.all(|one| targets.get(&one.place).is_some_and(|streak| streak.is_suspect(now))) {
             return;
         }
         for one in group {
-            if let Some(streak) = targets.get_mut(&one.place).filter(|it| it.is_suspect(now)) {
+            if let Some(streak) =
+                targets.get_mut(&one.place).filter(|streak| streak.is_suspect(now))
+            {
                 streak.share_surplus = streak.share_surplus.saturating_sub(one.weight);
                 if streak.share_surplus >= one.weight {
                     ranks.entry(one.place).or_insert(Rank::Limited);

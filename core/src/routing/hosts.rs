@@ -157,8 +157,9 @@ impl Hosts {
         };
         let parent = name.split_once('.').map(|(_, parent)| parent);
         let is_own = |own: &String| *own == name || own.strip_prefix("*.") == parent;
-        let mut above = core::iter::successors(parent, |it| Some(it.split_once('.')?.1));
-        above.any(|it| wildcards.get(it).is_some()) && !server.acme_domains.iter().any(is_own)
+        let mut above = core::iter::successors(parent, |domain| Some(domain.split_once('.')?.1));
+        above.any(|domain| wildcards.get(domain).is_some())
+            && !server.acme_domains.iter().any(is_own)
     }
 
     /// Returns the file's endpoint for a lowercase name. An exact match takes precedence, followed

@@ -113,8 +113,10 @@ impl RouteKey {
     /// Reverses [`encode`](Self::encode). A name without a known prefix becomes the ID of an HTTP
     /// key, even if the name is [reserved](EndpointId::is_public).
     pub fn decode(encoded: EndpointId) -> Self {
-        let mut others = Protocol::ALL.into_iter().filter(|it| *it != Protocol::Http);
-        match others.find_map(|it| Some((it, encoded.0.strip_prefix(it.prefix())?))) {
+        let mut others = Protocol::ALL.into_iter().filter(|protocol| *protocol != Protocol::Http);
+        match others
+            .find_map(|protocol| Some((protocol, encoded.0.strip_prefix(protocol.prefix())?)))
+        {
             Some((protocol, id)) => Self { protocol, id: EndpointId(id.into()) },
             None => Self::http(encoded),
         }
@@ -125,7 +127,7 @@ impl EndpointId {
     /// Returns whether this is an encoded routing key, and not another reserved name.
     #[doc(hidden)]
     pub fn is_route(&self) -> bool {
-        let has_prefix = |it: Protocol| self.as_str().starts_with(it.prefix());
+        let has_prefix = |protocol: Protocol| self.as_str().starts_with(protocol.prefix());
         self.is_public() || has_prefix(Protocol::Tcp) || has_prefix(Protocol::Udp)
     }
 }

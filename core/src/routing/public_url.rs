@@ -95,7 +95,7 @@ impl PublicUrl {
 /// Returns the address of a public port, such as `tcp://db.example.com:20417`. Without a public URL,
 /// the host is `*`, which stands for any address of the server.
 pub(crate) fn port_url(public: Option<&PublicUrl>, key: &RouteKey, number: u16) -> String {
-    let host = public.map(|it| it.host(&key.id).unwrap_or_else(|| it.bare_host().into()));
+    let host = public.map(|url| url.host(&key.id).unwrap_or_else(|| url.bare_host().into()));
     format!("{}://{}:{number}", key.protocol.name(), host.as_deref().unwrap_or("*"))
 }
 

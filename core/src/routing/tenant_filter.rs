@@ -26,7 +26,7 @@ impl<'a> TenantFilter<'a> {
 
     /// Creates the filter for the value of the parameter `tenant`.
     pub(crate) fn parse(value: Option<&'a str>, names: &'a dyn PlainNames) -> Self {
-        let with_plain = value.and_then(|it| it.strip_suffix(PLAIN_SUFFIX));
+        let with_plain = value.and_then(|text| text.strip_suffix(PLAIN_SUFFIX));
         Self { name: with_plain.or(value), plain_names: with_plain.map(|_| names) }
     }
 
@@ -55,7 +55,8 @@ impl<'a> TenantFilter<'a> {
     ) -> impl Iterator<Item = (&'m K, &'m V)> + use<'a, 'm, K, V, N> {
         let ranges = self.prefix().into_iter().flat_map(move |name| {
             // `-` is the lowest character in an ID, and `.` is the next.
-            let [first, end] = ["", "."].map(|it| keys(&EndpointId([name, it].concat().into())));
+            let [first, end] =
+                ["", "."].map(|suffix| keys(&EndpointId([name, suffix].concat().into())));
             first.into_iter().zip(end).map(|(first, end)| map.range(first..end))
         });
         let all = self.prefix().is_none().then(|| map.range::<K, _>(..));

@@ -44,8 +44,10 @@ impl Index {
     /// Iterates over the names of the revoked endpoints that start with `prefix`.
     pub(crate) fn endpoints_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &TokenName> {
         let first = Revocation::with_duration(Revoked::Endpoint, TokenName::new(prefix), 0, 0);
-        let rest = self.0.range(first..).take_while(|it| it.of == Revoked::Endpoint);
-        rest.map(|it| &it.name).take_while(move |name| name.split_issuer().0.starts_with(prefix))
+        let rest =
+            self.0.range(first..).take_while(|revocation| revocation.of == Revoked::Endpoint);
+        rest.map(|revocation| &revocation.name)
+            .take_while(move |name| name.split_issuer().0.starts_with(prefix))
     }
 
     /// Returns whether a revocation of exactly this kind and name applies to a token that was

@@ -10,13 +10,13 @@ pub fn invite_offsets(text: &[u8]) -> impl Iterator<Item = usize> {
         };
         let starts_with_url = || {
             rest.get(..ENCODED_URL_PREFIX.len())
-                .is_some_and(|it| it.eq_ignore_ascii_case(ENCODED_URL_PREFIX))
+                .is_some_and(|start| start.eq_ignore_ascii_case(ENCODED_URL_PREFIX))
         };
         let is_long_word = || {
             !before.last().is_some_and(u8::is_ascii_alphanumeric)
                 && rest
                     .get(..ALPHANUMERIC_RUN_MIN)
-                    .is_some_and(|it| it.iter().all(u8::is_ascii_alphanumeric))
+                    .is_some_and(|run| run.iter().all(u8::is_ascii_alphanumeric))
         };
         name.eq_ignore_ascii_case(b"pico")
             && version.is_ascii_digit()

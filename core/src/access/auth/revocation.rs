@@ -137,15 +137,14 @@ impl Revocation {
             // `name` may be truncated, and `subject` holds the ID of a token without a subject.
             Revoked::Subject if self.postdates_grant(grant) && !grant.name.is_empty() => {
                 grant.subject.as_ref().is_some_and(is)
-                    || TokenName::of_subject(&grant.name).any(|it| is(&it))
+                    || TokenName::of_subject(&grant.name).any(|name| is(&name))
             }
             Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => false,
         };
         is_named
-            && self
-                .name
-                .issuer()
-                .is_none_or(|it| it == grant.issuer() || it == grant.subject_namespace())
+            && self.name.issuer().is_none_or(|issuer| {
+                issuer == grant.issuer() || issuer == grant.subject_namespace()
+            })
     }
 
     fn postdates_grant(&self, grant: &Grant) -> bool {

@@ -77,7 +77,8 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
     let methods: BTreeSet<_> = methods.iter().map(Method::as_str).collect();
     let [paths, public_paths]: [BTreeSet<_>; 2] =
         [paths, public_paths].map(|all| all.iter().map(PathPattern::parts).collect());
-    let networks: BTreeSet<_> = networks.iter().map(|it| it.trunc().to_string()).collect();
+    let networks: BTreeSet<_> =
+        networks.iter().map(|network| network.trunc().to_string()).collect();
     let mut sum =
         digest(&json!([endpoint.as_str(), access, methods, paths, networks, passthrough]));
     // The keys of later versions count only if they are set, so that older nodes get the same sum.

@@ -166,7 +166,8 @@ fn is_des_crypt(text: &str) -> bool {
     let is_words = letters.bytes().all(|byte| byte.is_ascii_alphabetic())
         && words.next().is_some()
         && words.all(|rest| rest.len() >= 3);
-    let fits = is_crypt64(text, 13) || text.strip_prefix('_').is_some_and(|it| is_crypt64(it, 19));
+    let fits =
+        is_crypt64(text, 13) || text.strip_prefix('_').is_some_and(|hash| is_crypt64(hash, 19));
     // The last character holds only four bits.
     fits && text.ends_with(|last| ".26AEIMQUYcgkosw".contains(last)) && !is_words
 }
@@ -251,7 +252,9 @@ mod tests {
         ] {
             assert!(matches!(Password::parse(text), Err(InvalidUser::Unsupported(_))), "{text}");
             let labeled = format!("{{PLAIN}}{text}");
-            assert!(matches!(Password::parse(&labeled), Ok(Password::Plain(it)) if it == text));
+            assert!(
+                matches!(Password::parse(&labeled), Ok(Password::Plain(plain)) if plain == text)
+            );
         }
     }
 
@@ -275,7 +278,7 @@ mod tests {
             "bücher",
         ] {
             assert!(
-                matches!(Password::parse(text), Ok(Password::Plain(it)) if it == text),
+                matches!(Password::parse(text), Ok(Password::Plain(plain)) if plain == text),
                 "{text}"
             );
         }

@@ -75,7 +75,8 @@ mod tests {
     #[test]
     fn the_index_agrees_with_a_linear_search() {
         let texts = "aba ab*ba a*a ab* *ba b a*b aa a b*a *a a* ab abba ba* * ba";
-        let all: Vec<_> = texts.split(' ').map(|it| EndpointPattern::parse(it).unwrap()).collect();
+        let all: Vec<_> =
+            texts.split(' ').map(|text| EndpointPattern::parse(text).unwrap()).collect();
         for start in 0..all.len() {
             let (mut index, mut list) = (PatternIndex::default(), Vec::new());
             for next in all.iter().cycle().skip(start).take(all.len() + 2) {

@@ -54,10 +54,12 @@ mod tests {
             };
             let all: Vec<_> = (0..seed % 8).map(network).collect();
             let set = NetworkSet::new(all.clone());
-            for client in (0..=255).flat_map(|it| [address(it, false), address(it, true)]) {
+            for client in
+                (0..=255).flat_map(|number| [address(number, false), address(number, true)])
+            {
                 assert_eq!(
                     set.contains(client),
-                    all.iter().any(|it| it.contains(&client)),
+                    all.iter().any(|network| network.contains(&client)),
                     "{all:?}"
                 );
             }

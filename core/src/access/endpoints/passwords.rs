@@ -313,7 +313,7 @@ mod tests {
         logins: impl Iterator<Item = (usize, usize)>,
     ) -> usize {
         let progress =
-            logins.map(|(rule, it)| all.check(Instant::ZERO, login(rule, it).into(), ()));
+            logins.map(|(rule, guess)| all.check(Instant::ZERO, login(rule, guess).into(), ()));
         progress.filter(|progress| matches!(progress, CheckStatus::Waiting(_))).count()
     }
 
@@ -324,7 +324,7 @@ mod tests {
             let check = PasswordCheck { tenant: Some("a".into()), ..login(number % 100, number) };
             all.check(Instant::ZERO, check.into(), ());
         }
-        assert_eq!(queued(&mut all, (0..70).map(|it| (100, it))), RULE_CHECKS_MAX);
+        assert_eq!(queued(&mut all, (0..70).map(|guess| (100, guess))), RULE_CHECKS_MAX);
         all.expire(Instant::ZERO + TIMEOUT);
         assert_eq!(all.checks_by_tenant.holder_count(), 0);
     }
@@ -333,9 +333,9 @@ mod tests {
     fn the_queue_is_bounded_and_always_has_room_for_another_rule() {
         let mut all = PasswordChecker::new();
         for rule in 0..CHECKS_MAX / RULE_CHECKS_MAX {
-            assert_eq!(queued(&mut all, (0..70).map(|it| (rule, it))), RULE_CHECKS_MAX);
+            assert_eq!(queued(&mut all, (0..70).map(|guess| (rule, guess))), RULE_CHECKS_MAX);
         }
-        assert_eq!(queued(&mut all, (0..5).map(|it| (100, it))), 1);
+        assert_eq!(queued(&mut all, (0..5).map(|guess| (100, guess))), 1);
         assert_eq!(queued(&mut all, (0..5_000).map(|_| (101, 0))), RULE_REQUESTS_MAX);
         assert_eq!(all.expire(Instant::ZERO + TIMEOUT).len(), CHECKS_MAX + 1 + RULE_REQUESTS_MAX);
         assert!(all.pending.is_empty() && all.usage_by_rule.is_empty() && all.deadline().is_none());

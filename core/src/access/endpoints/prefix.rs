@@ -81,7 +81,7 @@ impl Traversal {
                 || matches!(pair, [0xe0 | 0xf0 | 0xf8 | 0xfc, 0x80 | 0x81])
         };
         let is_wide = |text: &[u8]| {
-            IIS_UNICODE_ESCAPES.iter().any(|it| text.eq_ignore_ascii_case(it.as_bytes()))
+            IIS_UNICODE_ESCAPES.iter().any(|escape| text.eq_ignore_ascii_case(escape.as_bytes()))
         };
         self.segments_from_first_dot().next().is_some()
             || self.0.windows(2).any(is_overlong)
@@ -107,7 +107,7 @@ impl Traversal {
             let text = String::from_utf8_lossy(segment);
             !is_dot_segment(&text) && !text.split('\0').take(1).any(is_dot_segment)
         });
-        tail.filter_map(|it| it.split(|byte| b";?#\0".contains(byte)).next())
+        tail.filter_map(|segment| segment.split(|byte| b";?#\0".contains(byte)).next())
     }
 }
 

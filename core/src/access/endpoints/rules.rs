@@ -210,15 +210,16 @@ impl Rules {
             return (restricts && !is_covered).then_some(why);
         }
         let wider = self.replaced_by(rule)?;
-        let denies = |it: &IpNet| {
+        let denies = |denied: &IpNet| {
             rule.deny_networks
                 .iter()
-                .any(|own| own.contains(it.addr()) && own.contains(it.broadcast()))
+                .any(|own| own.contains(denied.addr()) && own.contains(denied.broadcast()))
         };
         let keeps = |set: &NetworkSet| {
             rule.deny_networks.contains(set) || set.networks().iter().all(denies)
         };
-        let credentials = |of: &Rule| of.restrictions().find(|it| it.is_credential());
+        let credentials =
+            |of: &Rule| of.restrictions().find(|restriction| restriction.is_credential());
         let lost = [
             credentials(wider).filter(|_| credentials(rule).is_none()).map(Restriction::name),
             (rule.networks.is_empty() && !wider.networks.is_empty()).then_some("networks"),

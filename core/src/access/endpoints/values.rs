@@ -79,7 +79,10 @@ impl Syntax {
         }
         // An empty text must be an error, because an empty list restricts nothing.
         items.resize(items.len().max(1), String::new());
-        items.iter().map(|it| (self.normalize)(&clean(it.trim_end_matches(is_separator)))).collect()
+        items
+            .iter()
+            .map(|item| (self.normalize)(&clean(item.trim_end_matches(is_separator))))
+            .collect()
     }
 
     /// Returns why a stored item probably does not match what its author meant.

@@ -233,7 +233,9 @@ mod tests {
     #[test]
     fn rate_limit_across_workers_overshoots_by_at_most_half_a_second() {
         let limits = [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)];
-        for ((workers, most), interval) in limits.into_iter().flat_map(|it| [(it, 1), (it, 200)]) {
+        for ((workers, most), interval) in
+            limits.into_iter().flat_map(|limit| [(limit, 1), (limit, 200)])
+        {
             let mut rng = Seed::from_u64(u64::from(workers)).into_rng();
             let mut all: Vec<Rates> = (0..workers).map(|_| Rates::default()).collect();
             let (mut node, mut taken) = (Rates::default(), 0);

@@ -67,8 +67,9 @@ impl CallContext<'_> {
             None => Ok(Admitted::default()),
         };
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
-        let mut allowed =
-            allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
+        let mut allowed = allowed.and_then(|admitted| {
+            selected.and(Ok(admitted)).map_err(|why| Denial::Rule((why, None)))
+        });
         let mut admitted =
             AdmittedRequest::new(&head, is_tcp, access::client_addresses(&head.fields));
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
@@ -161,7 +162,7 @@ impl CallContext<'_> {
         let listener = self.listeners.get(call.route.listener);
         let allows = |rule| {
             let admitted =
-                call.request.head().map(|it| access::admit(rule, &mut it.clone(), false, None));
+                call.request.head().map(|head| access::admit(rule, &mut head.clone(), false, None));
             matches!(admitted, Some(Ok(Admitted { pending_password_check: None, .. })))
         };
         let is_admitted = !listener.withdrawn && listener.access_rule.as_deref().is_none_or(allows);

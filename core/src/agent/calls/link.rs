@@ -138,7 +138,10 @@ fn is_same_origin(fields: &Fields) -> bool {
     fields.all("origin").all(|origin| {
         // A proxy that the node does not trust can have terminated TLS.
         let plain = origin.strip_prefix(b"http://").filter(|_| !is_https(fields));
-        origin.strip_prefix(b"https://").or(plain).is_some_and(|it| it.eq_ignore_ascii_case(host))
+        origin
+            .strip_prefix(b"https://")
+            .or(plain)
+            .is_some_and(|origin_host| origin_host.eq_ignore_ascii_case(host))
     })
 }
 

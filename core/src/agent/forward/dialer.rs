@@ -134,7 +134,8 @@ impl Dialer {
     }
 
     pub(super) fn on_socket_event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
-        if let Some(handshake) = self.handshakes.iter_mut().find(|it| it.conn == conn) {
+        if let Some(handshake) = self.handshakes.iter_mut().find(|handshake| handshake.conn == conn)
+        {
             handshake.on_socket_event(io.now(), event);
         } else if let (Stage::Connecting { .. }, Event::Lost(fault)) = (self.stage, event) {
             self.address_race.on_failure(conn, fault);
@@ -144,7 +145,7 @@ impl Dialer {
 
     pub(super) fn tick(&mut self, io: &mut Io) {
         let now = io.now();
-        self.handshakes.iter_mut().for_each(|it| it.tick(now));
+        self.handshakes.iter_mut().for_each(|handshake| handshake.tick(now));
         match self.stage {
             _ if self.stage_deadline().is_none_or(|at| now < at) => {}
             Stage::Connecting { .. } if now < self.deadline => self.dial_next_address(io),
@@ -153,7 +154,8 @@ impl Dialer {
                 self.dial_next_address(io);
             }
             // `poll` handles a handshake that has timed out.
-            Stage::Upgrading(_) if self.handshakes.last().is_some_and(|it| it.deadline <= now) => {}
+            Stage::Upgrading(_)
+                if self.handshakes.last().is_some_and(|handshake| handshake.deadline <= now) => {}
             Stage::Upgrading(_) => {
                 self.failure.get_or_insert(Failure::NoResponse);
                 self.dial_next_address(io);
@@ -168,8 +170,11 @@ impl Dialer {
     /// Returns an open WebSocket, or the failure once no address is left. With a ticket, overdue
     /// handshakes can yield further results.
     pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<OpenWebSocket, Failure>> {
-        while let Some((index, result)) =
-            self.handshakes.iter_mut().enumerate().find_map(|(at, it)| Some((at, it.poll(io)?)))
+        while let Some((index, result)) = self
+            .handshakes
+            .iter_mut()
+            .enumerate()
+            .find_map(|(at, handshake)| Some((at, handshake.poll(io)?)))
         {
             let handshake = self.handshakes.remove(index);
             match result {
@@ -177,7 +182,9 @@ impl Dialer {
                     self.stop_dialing(io);
                     // The agent moves on to a later attempt if that reaches it too.
                     let obsolete = self.ticket.map_or(self.handshakes.len(), |_| index);
-                    self.handshakes.drain(..obsolete).for_each(|it| io.close(it.conn, false));
+                    self.handshakes
+                        .drain(..obsolete)
+                        .for_each(|handshake| io.close(handshake.conn, false));
                     return Some(Ok(handshake.into_websocket(io, grant)));
                 }
                 Err(failure) => {
@@ -206,21 +213,28 @@ impl Dialer {
     /// Closes all sockets.
     pub(super) fn cancel(&mut self, io: &mut Io) {
         self.stop_dialing(io);
-        self.handshakes.drain(..).for_each(|it| io.close(it.conn, false));
+        self.handshakes.drain(..).for_each(|handshake| io.close(handshake.conn, false));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.handshakes.iter().map(|it| it.deadline).chain(self.stage_deadline()).min()
+        self.handshakes
+            .iter()
+            .map(|handshake| handshake.deadline)
+            .chain(self.stage_deadline())
+            .min()
     }
 
     /// Returns the outbox and the read capacity of a socket.
     pub(super) fn outbox_and_read_capacity(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
-        self.handshakes.iter().find(|it| it.conn == conn).map(Handshake::outbox_and_read_capacity)
+        self.handshakes
+            .iter()
+            .find(|handshake| handshake.conn == conn)
+            .map(Handshake::outbox_and_read_capacity)
     }
 
     /// Returns when the latest handshake in progress is overdue on a fast path.
     pub(super) fn handshake_overdue_at(&self) -> Option<Instant> {
-        self.handshakes.last().map(|it| it.started + RESUME_OVERDUE_AFTER)
+        self.handshakes.last().map(|handshake| handshake.started + RESUME_OVERDUE_AFTER)
     }
 
     pub(super) const fn is_idle(&self) -> bool {

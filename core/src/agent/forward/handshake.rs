@@ -58,7 +58,9 @@ impl Handshake {
             format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH_PREFIX, options.endpoint);
         let mut fields = Fields::new();
         fields.push(b"x-pico-endpoint", tcp::ENDPOINT_HEADER_PLACEHOLDER.as_bytes());
-        ticket.map_or(Request::New, |it| Request::Resume(it, number)).write_header(&mut fields);
+        ticket
+            .map_or(Request::New, |ticket| Request::Resume(ticket, number))
+            .write_header(&mut fields);
         if ticket.is_some() {
             DurationHeaderName::Silence.write(now.since(heard_at), &mut fields);
         }

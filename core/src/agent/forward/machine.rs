@@ -61,12 +61,12 @@ impl Forwarder {
     /// lost by stopping now.
     pub fn only_awaits_unreachable_server(&self) -> bool {
         self.state != State::Running
-            && self.sessions.values().all(|it| it.only_awaits_unreachable_server())
+            && self.sessions.values().all(|session| session.only_awaits_unreachable_server())
     }
 
     /// Returns how many bytes of resumable connections the agents have yet to acknowledge.
     pub fn unacknowledged_bytes(&self) -> usize {
-        self.sessions.values().map(|it| it.unacknowledged_bytes()).sum()
+        self.sessions.values().map(|session| session.unacknowledged_bytes()).sum()
     }
 
     fn accept(&mut self, conn: ConnId, peer: SocketAddr) {

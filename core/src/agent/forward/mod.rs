@@ -125,8 +125,8 @@ impl Failure {
     /// Returns whether every node would refuse the same request.
     fn is_final_refusal(&self) -> bool {
         let refusal = self.refusal().filter(Refusal::is_from_node);
-        refusal.is_some_and(|it| {
-            FINAL_REFUSALS.iter().any(|reason| it.error_code() == reason.codes().code)
+        refusal.is_some_and(|refusal| {
+            FINAL_REFUSALS.iter().any(|reason| refusal.error_code() == reason.codes().code)
         })
     }
 

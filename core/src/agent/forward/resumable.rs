@@ -168,7 +168,10 @@ impl ResumableConnection {
                     return Some(Err(Failure::Reset(reason)));
                 }
                 Some(resume::Action::Closed(CloseReason::Expired)) => {
-                    let last = self.suspension.take().map_or(SILENCE_FAILURE, |it| it.failure);
+                    let last = self
+                        .suspension
+                        .take()
+                        .map_or(SILENCE_FAILURE, |suspension| suspension.failure);
                     return Some(Err(Failure::NotResumed(Box::new(last))));
                 }
                 None if self.poll_socket(io) => {}
@@ -216,8 +219,9 @@ impl ResumableConnection {
 
     /// Returns whether the client's data has all been delivered, and the server is now unreachable.
     pub(super) fn only_awaits_unreachable_server(&self) -> bool {
-        let is_outage =
-            |it: &Suspension| it.failure == SILENCE_FAILURE || it.attempts > OUTAGE_AFTER_ATTEMPTS;
+        let is_outage = |suspension: &Suspension| {
+            suspension.failure == SILENCE_FAILURE || suspension.attempts > OUTAGE_AFTER_ATTEMPTS
+        };
         self.suspension.as_ref().is_some_and(is_outage) && self.machine.has_delivered_all()
     }
 

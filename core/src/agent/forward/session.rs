@@ -208,8 +208,8 @@ impl Session {
         {
             self.outcome.bytes_sent += server.on_client_action(io.now(), action);
         } else {
-            let server = if let ServerConnection::Open(_, it) = &mut self.server {
-                Some(&mut **it)
+            let server = if let ServerConnection::Open(_, stream) = &mut self.server {
+                Some(&mut **stream)
             } else {
                 None
             };

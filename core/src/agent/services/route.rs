@@ -54,8 +54,9 @@ impl Route {
     pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
         let transport = backend.in_process_transport.or(http2).unwrap_or(backend.transport);
         let path = ServiceConnState::Resolving { stale: None };
-        let (http2, tcp) = (http2.is_some(), listener.tcp.is_some_and(|it| !it.udp));
-        let (Backend { key, service, .. }, udp) = (backend, listener.tcp.is_some_and(|it| it.udp));
+        let (http2, tcp) = (http2.is_some(), listener.tcp.is_some_and(|tcp| !tcp.udp));
+        let (Backend { key, service, .. }, udp) =
+            (backend, listener.tcp.is_some_and(|tcp| tcp.udp));
         let (key, service) = (*key, *service);
         Self {
             listener: key.listener,

@@ -114,8 +114,10 @@ impl TcpConnections {
         let own = self.disconnected_forwarders.iter().filter(|(_, address)| **address == client);
         for conn in own.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.disconnected_forwarders.remove(&conn);
-            if let Some(session) =
-                self.conns.get_mut(conn).and_then(|it| it.resumable_session.as_mut())
+            if let Some(session) = self
+                .conns
+                .get_mut(conn)
+                .and_then(|connection| connection.resumable_session.as_mut())
             {
                 session.machine.shorten_suspension(io.now());
                 io.mark_dirty(conn);
@@ -138,7 +140,7 @@ impl TcpConnections {
         }
         let found = conn.and_then(|conn| {
             let Conn { call, resumable_session: session, .. } = &mut **self.conns.get_mut(conn)?;
-            Some((conn, call, session.as_mut().filter(|it| it.listener == listener)?))
+            Some((conn, call, session.as_mut().filter(|session| session.listener == listener)?))
         });
         let Some((conn, current, session)) = found else {
             return cx.reset(id, ResumeReason::ConnectionGone.to_wire(), false);
@@ -171,14 +173,16 @@ impl TcpConnections {
         self.conns_by_ticket
             .values()
             .copied()
-            .filter(move |it| listener.is_none() || owner(*it) == listener)
+            .filter(move |conn| listener.is_none() || owner(*conn) == listener)
     }
 
     /// Announces that those connections cannot be resumed anymore.
     pub(super) fn disable_resumption(&mut self, io: &mut Io, listener: Option<ListenerKey>) {
         for conn in self.resumable_conns(listener).collect::<Vec<_>>() {
-            if let Some(session) =
-                self.conns.get_mut(conn).and_then(|it| it.resumable_session.as_mut())
+            if let Some(session) = self
+                .conns
+                .get_mut(conn)
+                .and_then(|connection| connection.resumable_session.as_mut())
             {
                 session.machine.pin_to_call();
                 io.mark_dirty(conn);
@@ -193,8 +197,10 @@ impl TcpConnections {
         listener: Option<ListenerKey>,
     ) {
         for conn in self.resumable_conns(listener).collect::<Vec<_>>() {
-            if let Some(session) =
-                self.conns.get_mut(conn).and_then(|it| it.resumable_session.as_mut())
+            if let Some(session) = self
+                .conns
+                .get_mut(conn)
+                .and_then(|connection| connection.resumable_session.as_mut())
             {
                 session.machine.detach_call(cx.io.now(), ResumeReason::ConnectionGone.to_wire());
             }

@@ -68,7 +68,7 @@ impl AccessView {
     pub(super) fn update(&mut self, listener: &Listener) {
         let Self { local_restrictions, public_paths, link, .. } = Self::new(listener);
         (self.local_restrictions, self.public_paths) = (local_restrictions, public_paths);
-        if self.link.as_ref().map(|it| &it.link) != listener.private_link() {
+        if self.link.as_ref().map(|known| &known.link) != listener.private_link() {
             self.link = link;
         }
     }
@@ -93,17 +93,23 @@ impl AccessView {
     }
 
     pub(super) fn remove_tunnel(&mut self, conn: ConnId) {
-        for node in self.tunnels.extract_if(.., |it| it.conn == conn).filter_map(|it| it.node) {
+        for node in self
+            .tunnels
+            .extract_if(.., |tunnel| tunnel.conn == conn)
+            .filter_map(|tunnel| tunnel.node)
+        {
             self.former_nodes.insert(0, node);
         }
         self.former_nodes.truncate(REPORTED_NODES_MAX);
     }
 
     pub(super) fn on_access_report(&mut self, conn: ConnId, report: AccessReport) {
-        let Some(tunnel) = self.tunnels.iter_mut().find(|it| it.conn == conn) else { return };
+        let Some(tunnel) = self.tunnels.iter_mut().find(|tunnel| tunnel.conn == conn) else {
+            return;
+        };
         tunnel.report = Some(report);
-        let reports = self.tunnels.iter().filter_map(|it| it.report.as_ref());
-        self.former_nodes.retain(|node| reports.clone().any(|it| it.nodes.contains(node)));
+        let reports = self.tunnels.iter().filter_map(|tunnel| tunnel.report.as_ref());
+        self.former_nodes.retain(|node| reports.clone().any(|report| report.nodes.contains(node)));
     }
 
     /// Returns the listener's access if it is known and has changed. `online` lists the current
@@ -114,10 +120,10 @@ impl AccessView {
         online: &[ConnId],
         is_alone: bool,
     ) -> Option<ListenerAccess> {
-        let tunnels = self.tunnels.iter().filter(|it| online.contains(&it.conn));
-        let reports: Vec<_> = tunnels.clone().filter_map(|it| it.report.as_ref()).collect();
+        let tunnels = self.tunnels.iter().filter(|tunnel| online.contains(&tunnel.conn));
+        let reports: Vec<_> = tunnels.clone().filter_map(|tunnel| tunnel.report.as_ref()).collect();
         let complete = !reports.is_empty();
-        if self.superseded || !complete && tunnels.clone().all(|it| it.sends_reports) {
+        if self.superseded || !complete && tunnels.clone().all(|tunnel| tunnel.sends_reports) {
             return None;
         }
         // A client can choose its node, so a restriction counts only if all nodes have it.
@@ -127,7 +133,7 @@ impl AccessView {
                 return reports.iter().any(|report| report.restrictions.contains(one));
             }
             self.local_restrictions.contains(one)
-                || complete && reports.iter().all(|it| it.restrictions.contains(one))
+                || complete && reports.iter().all(|report| report.restrictions.contains(one))
         };
         let mut restrictions: Vec<_> = Restriction::ALL.into_iter().filter(applies).collect();
         // A TCP client cannot present both a token and a password.
@@ -137,15 +143,17 @@ impl AccessView {
             restrictions = Vec::from([Restriction::Blocked]);
         }
         let is_own = |node: &InstanceId| {
-            self.former_nodes.contains(node) || self.tunnels.iter().any(|it| it.node == Some(*node))
+            self.former_nodes.contains(node)
+                || self.tunnels.iter().any(|tunnel| tunnel.node == Some(*node))
         };
-        let is_shared = |it: &&AccessReport| it.shared || is_alone && !it.nodes.iter().all(is_own);
-        let shared = reports.iter().any(|it| it.standby || is_shared(it));
+        let is_shared =
+            |report: &&AccessReport| report.shared || is_alone && !report.nodes.iter().all(is_own);
+        let shared = reports.iter().any(|report| report.standby || is_shared(report));
         // An older node keeps sending calls.
         let standby = self.is_displaced
-            || tunnels
-                .clone()
-                .all(|it| it.report.as_ref().map_or(it.sends_reports, |it| it.standby));
+            || tunnels.clone().all(|tunnel| {
+                tunnel.report.as_ref().map_or(tunnel.sends_reports, |report| report.standby)
+            });
         let public_paths = self.public_paths.clone();
         let access = ListenerAccess { restrictions, complete, shared, standby, public_paths };
         (self.last_reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
@@ -179,7 +187,10 @@ impl AccessView {
 
     /// Returns the protection that the listener states in its handshakes.
     pub(super) fn protection(&self, password_wins: bool) -> Protection {
-        match (self.local_restrictions.iter().any(|it| it.is_credential()), password_wins) {
+        match (
+            self.local_restrictions.iter().any(|restriction| restriction.is_credential()),
+            password_wins,
+        ) {
             (true, true) => Protection::Exclusive,
             (true, false) => Protection::Password,
             (false, true) if self.local_restrictions.is_empty() => Protection::Open,

@@ -23,7 +23,7 @@ impl Tunnels {
         if let Some(uplink) = self.uplinks.get_mut(tunnel) {
             uplink.busy_until = Some(now + BUSY_DURATION);
         }
-        let far = self.uplinks.tunnel(tunnel).is_some_and(|it| it.rpc().is_high_latency());
+        let far = self.uplinks.tunnel(tunnel).is_some_and(|uplink| uplink.rpc().is_high_latency());
         let group = self.group(at);
         let is_busy = |one: &Registration| self.busy_until(one).is_some_and(|until| until > now);
         if !far || !group.is_online() || !group.all().filter(|one| one.is_online()).all(is_busy) {

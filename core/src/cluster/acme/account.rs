@@ -25,16 +25,19 @@ impl AccountSelector {
     /// Returns the oldest registered account, to which CAA records may refer, or else the oldest
     /// key, or else a new key.
     pub(super) fn choose(&self, local: &mut NodeState) -> Result<Account, Failure> {
-        let is_refused = |account: &Account| self.refused.iter().any(|it| it.key == account.key);
-        let usable = local.store.accounts().filter(|it| !it.deactivated && !is_refused(it));
-        if let Some(account) = usable.min_by_key(|it| (it.url.is_none(), it.created)) {
+        let is_refused =
+            |account: &Account| self.refused.iter().any(|refused| refused.key == account.key);
+        let usable =
+            local.store.accounts().filter(|account| !account.deactivated && !is_refused(account));
+        if let Some(account) = usable.min_by_key(|account| (account.url.is_none(), account.created))
+        {
             return Ok(account.clone());
         }
         let mut created = local.unix_time();
         let recent = local
             .store
             .accounts()
-            .filter(|it| it.created.abs_diff(created) < ACCOUNT_CREATION_PERIOD);
+            .filter(|account| account.created.abs_diff(created) < ACCOUNT_CREATION_PERIOD);
         if recent.count() >= NEW_ACCOUNTS_MAX {
             return Err(Failure::temporary(
                 "the CA keeps deactivating new accounts; contact the CA, or change acme.directory",

@@ -87,7 +87,7 @@ impl Manager {
                     .state
                     .store
                     .served_certificate(name, self.state.unix_time())
-                    .map(|it| (it.not_before, it.not_after)),
+                    .map(|certificate| (certificate.not_before, certificate.not_after)),
                 next_attempt: ordering.is_none().then(|| self.next_attempt(name)),
                 ordering_node: ordering.map(|(node, _)| node.into()),
                 failures: attempts.map_or(0, |attempts| attempts.failures),
@@ -142,7 +142,7 @@ impl Manager {
                 } else {
                     break Some(park_at.unwrap_or(task.deadline()));
                 }
-            } else if let Some(parked) = self.parked.take_if(|it| it.deadline() <= now) {
+            } else if let Some(parked) = self.parked.take_if(|parked| parked.deadline() <= now) {
                 match parked.resume(&mut self.state) {
                     (task, Some(outcome)) => self.finish_task(&task, outcome),
                     (task, None) => self.task = Some(task),
@@ -214,22 +214,22 @@ impl Manager {
     /// Returns the most urgent work that is due, or else when the next work will be due.
     fn due_work(&self) -> Result<Work, Option<Instant>> {
         let schedule = self.state.schedule();
-        let is_blocked = |it: &CertificateSpec| {
-            self.parked.as_ref().is_some_and(|parked| parked.blocks(&self.state, it))
+        let is_blocked = |spec: &CertificateSpec| {
+            self.parked.as_ref().is_some_and(|parked| parked.blocks(&self.state, spec))
         };
-        let names = self.specs.values().filter(|it| !is_blocked(it));
-        let orders = names.clone().filter(|it| {
-            schedule.order_due_at(it) <= schedule.now
-                && self.backoffs.name_retry_at(&it.name) <= self.state.clock.now()
+        let names = self.specs.values().filter(|spec| !is_blocked(spec));
+        let orders = names.clone().filter(|spec| {
+            schedule.order_due_at(spec) <= schedule.now
+                && self.backoffs.name_retry_at(&spec.name) <= self.state.clock.now()
         });
-        let order = orders.min_by_key(|it| {
-            schedule.priority(it, self.last_order_by_tenant.get(&it.tenant).copied())
+        let order = orders.min_by_key(|spec| {
+            schedule.priority(spec, self.last_order_by_tenant.get(&spec.tenant).copied())
         });
         // Orders that keep failing may always be due, and must not starve the checks.
-        let is_urgent = order.is_some_and(|it| schedule.is_urgent(it));
+        let is_urgent = order.is_some_and(|spec| schedule.is_urgent(spec));
         let is_due =
             |name: &str| schedule.renewal_check_at(name).is_some_and(|at| at <= schedule.now);
-        let check = names.clone().find(|it| !is_urgent && is_due(&it.name));
+        let check = names.clone().find(|spec| !is_urgent && is_due(&spec.name));
         let check = check.cloned().map(Work::CheckRenewalInfo);
         if let Some(work) = check.or_else(|| order.cloned().map(Work::Order)) {
             return Ok(work);
@@ -293,7 +293,7 @@ impl Machine for Manager {
                 }
             }
             Input::WantedCertificates(wanted) => {
-                self.specs = wanted.into_iter().map(|it| (it.name.clone(), it)).collect();
+                self.specs = wanted.into_iter().map(|spec| (spec.name.clone(), spec)).collect();
                 self.last_order_by_tenant.retain(|_, at| *at + LAST_ORDER_RETENTION > now);
                 self.backoffs.retain(|name| self.specs.contains_key(name));
                 self.state.certificates_changed();

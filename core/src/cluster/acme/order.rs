@@ -320,7 +320,9 @@ impl Order {
                 self.update_open_order(|open| open.challenge = None);
                 self.enter_stage(cx, Stage::Poll(self.open_order()?.url.clone()))
             }
-            State::Invalid => Err(Failure::validation(challenges.find_map(|it| it.error))),
+            State::Invalid => {
+                Err(Failure::validation(challenges.find_map(|challenge| challenge.error)))
+            }
             State::Pending if matches!(self.stage, Stage::FetchAuthorization(_)) => {
                 let Some(offer) = challenges.find(|challenge| challenge.kind == kind) else {
                     let text = format!("the CA offers no {kind} challenge");

@@ -42,7 +42,8 @@ impl<'a> Peers<'a> {
     /// orders, which the CA may still be validating.
     pub(super) fn challenges(&self) -> Vec<Challenge> {
         let claimed = || self.claims().filter_map(|(_, claim)| claim.challenge.as_ref());
-        let unclaimed = self.store.challenges().filter(|it| claimed().all(|other| other != *it));
+        let unclaimed =
+            self.store.challenges().filter(|challenge| claimed().all(|other| other != *challenge));
         claimed().chain(unclaimed).cloned().collect()
     }
 

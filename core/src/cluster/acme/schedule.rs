@@ -46,14 +46,16 @@ impl Schedule<'_> {
     /// Returns when a name is due for an order.
     pub(super) fn order_due_at(&self, wanted: &CertificateSpec) -> u64 {
         let (name, budget) = (&wanted.name, self.budget());
-        let attempts = self.store.attempts(name).filter(|it| self.is_plausible(it.rejected_at));
+        let attempts =
+            self.store.attempts(name).filter(|attempts| self.is_plausible(attempts.rejected_at));
         let token_at = |burst: u64| budget.full_at.saturating_sub((burst - 1) * ORDER_INTERVAL);
-        let allowed_at =
-            if self.is_preferred(wanted) || attempts.is_some_and(|it| it.order.is_some()) {
-                token_at(ORDER_BURST + ORDER_RESERVE)
-            } else {
-                token_at(ORDER_BURST).max(budget.limited_until)
-            };
+        let allowed_at = if self.is_preferred(wanted)
+            || attempts.is_some_and(|attempts| attempts.order.is_some())
+        {
+            token_at(ORDER_BURST + ORDER_RESERVE)
+        } else {
+            token_at(ORDER_BURST).max(budget.limited_until)
+        };
         let certificate = self.store.certificate(name);
         let renew_at = match self.store.renewal_request(name) {
             Some(request) if request.state == RenewalState::Requested => return allowed_at,
@@ -68,7 +70,8 @@ impl Schedule<'_> {
 
     /// Returns when the renewal information for `name` is due for a check, if it can have any.
     pub(super) fn renewal_check_at(&self, name: &str) -> Option<u64> {
-        let certificate = self.store.certificate(name).filter(|it| it.ari_id.is_some())?;
+        let certificate =
+            self.store.certificate(name).filter(|certificate| certificate.ari_id.is_some())?;
         let check_at = self.store.renewal_info(name).map(|renewal| renewal.check_at);
         let check_at =
             check_at.filter(|at| self.is_plausible(at.saturating_sub(CHECK_INTERVAL_MAX)));
@@ -88,7 +91,7 @@ impl Schedule<'_> {
         let expiry = self
             .store
             .served_certificate(name, self.now)
-            .map_or(u64::MAX, |it| it.not_after.as_unix());
+            .map_or(u64::MAX, |certificate| certificate.not_after.as_unix());
         (
             self.store.requesting_node(name).is_none(),
             !wanted.is_server_name,
@@ -106,11 +109,14 @@ impl Schedule<'_> {
     /// Returns whether a name's certificate has at most a sixth of its lifetime left.
     pub(super) fn is_expiring(&self, name: &str) -> bool {
         let certificate = self.store.served_certificate(name, self.now);
-        certificate.is_some_and(|it| it.not_after.as_unix() <= self.now + lifetime(it) / 6)
+        certificate.is_some_and(|certificate| {
+            certificate.not_after.as_unix() <= self.now + lifetime(certificate) / 6
+        })
     }
 
     pub(super) fn budget(&self) -> OrderBudget {
-        let budget = Some(self.store.budget()).filter(|it| self.is_plausible(it.updated_at));
+        let budget =
+            Some(self.store.budget()).filter(|budget| self.is_plausible(budget.updated_at));
         let budget = budget.unwrap_or_default();
         let retry_after = budget.retry_after.min(budget.updated_at + PAUSE_MAX);
         OrderBudget { updated_at: self.now, retry_after, ..budget }
@@ -136,7 +142,9 @@ impl Schedule<'_> {
     }
 
     fn setbacks(&self, name: &str) -> u32 {
-        self.store.attempts(name).map_or(0, |it| it.failures.saturating_add(it.suspensions))
+        self.store
+            .attempts(name)
+            .map_or(0, |attempts| attempts.failures.saturating_add(attempts.suspensions))
     }
 
     fn renew_at(&self, certificate: &Certificate) -> u64 {

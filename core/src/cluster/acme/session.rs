@@ -142,7 +142,8 @@ impl Session {
     ) -> Result<(), Failure> {
         let account = objects::parse::<objects::Account>(response, "account");
         if Problem::from_response(response).kind() == "unauthorized"
-            || response.is_success() && account.is_ok_and(|it| it.status == State::Invalid)
+            || response.is_success()
+                && account.is_ok_and(|account| account.status == State::Invalid)
         {
             return Err(Failure::new(Cause::Deactivated, "the CA has deactivated the account"));
         }

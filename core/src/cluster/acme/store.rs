@@ -238,7 +238,8 @@ impl Store {
         let [kind, ca, name] = core::array::from_fn(|_| parts.next().unwrap_or_default());
         match kind {
             "certificate" => {
-                let new = decode(value).and_then(|it| Certificate::new(crypto, name, it).ok());
+                let new =
+                    decode(value).and_then(|stored| Certificate::new(crypto, name, stored).ok());
                 let by_ca = self.certificates.entry(name.into()).or_default();
                 let is_changed = by_ca.get(ca) != new.as_ref();
                 by_ca.insert_or_remove(ca.into(), new);
@@ -256,9 +257,9 @@ impl Store {
             "budget" => self.budget = decode(value).unwrap_or_default(),
             "attempts" => {
                 self.attempts.insert_or_remove(name.into(), decode(value));
-                let order = self.attempts.get(name).and_then(|it| it.order.as_ref());
+                let order = self.attempts.get(name).and_then(|attempts| attempts.order.as_ref());
                 self.challenges
-                    .insert_or_remove(name.into(), order.and_then(|it| it.challenge.clone()));
+                    .insert_or_remove(name.into(), order.and_then(|order| order.challenge.clone()));
             }
             "request" => _ = self.renewal_requests.insert_or_remove(name.into(), decode(value)),
             "renewal" => _ = self.renewals.insert_or_remove(name.into(), decode(value)),
@@ -273,19 +274,25 @@ impl Store {
         let after = |start: u64, span: u64| UnixTime::from_unix(start.saturating_add(span));
         let retained = after(now, RETENTION);
         let (key, value, expires) = match change {
-            Change::Account(it) => {
-                (format!("account/{ca}/{}", it.created), encode(it), NEVER_EXPIRES)
+            Change::Account(account) => {
+                (format!("account/{ca}/{}", account.created), encode(account), NEVER_EXPIRES)
             }
             Change::OrderBudget(budget) => (format!("budget/{ca}"), encode(budget), retained),
             Change::Certificate { name, issued, not_after } => {
                 let expires = after(not_after.as_unix(), RETENTION);
                 (format!("certificate/{ca}/{name}"), encode(issued), expires)
             }
-            Change::Attempts(name, it) => (format!("attempts/{ca}/{name}"), encode(it), retained),
-            Change::Renewal(name, it) => (format!("renewal/{ca}/{name}"), encode(it), retained),
-            Change::Request(name, it) => (format!("request/{ca}/{name}"), encode(it), retained),
-            Change::OrderClaim(it) => {
-                (format!("claim//{node}"), it.and_then(encode), after(now, DAY))
+            Change::Attempts(name, attempts) => {
+                (format!("attempts/{ca}/{name}"), encode(attempts), retained)
+            }
+            Change::Renewal(name, renewal) => {
+                (format!("renewal/{ca}/{name}"), encode(renewal), retained)
+            }
+            Change::Request(name, request) => {
+                (format!("request/{ca}/{name}"), encode(request), retained)
+            }
+            Change::OrderClaim(claim) => {
+                (format!("claim//{node}"), claim.and_then(encode), after(now, DAY))
             }
             Change::Acknowledge(ids) => {
                 (format!("acknowledged//{node}"), encode(ids), after(now, DAY))
@@ -310,8 +317,12 @@ impl Store {
     /// Returns the certificate to serve. After a change of CA, that is the old CA's certificate
     /// until the new CA has issued one.
     pub(super) fn served_certificate(&self, name: &str, now: u64) -> Option<&Certificate> {
-        let latest = || self.certificates.get(name)?.values().max_by_key(|it| it.not_after);
-        self.certificate(name).filter(|it| now < it.not_after.as_unix()).or_else(latest)
+        let latest = || {
+            self.certificates.get(name)?.values().max_by_key(|certificate| certificate.not_after)
+        };
+        self.certificate(name)
+            .filter(|certificate| now < certificate.not_after.as_unix())
+            .or_else(latest)
     }
 
     /// Returns the attempts to replace the current certificate.
@@ -354,7 +365,9 @@ impl Store {
 
     /// Returns the node at which the operator is waiting for the result of a renewal.
     pub(super) fn requesting_node(&self, name: &str) -> Option<&str> {
-        self.renewal_request(name).filter(|it| it.state != RenewalState::Failed).map(|it| &*it.node)
+        self.renewal_request(name)
+            .filter(|request| request.state != RenewalState::Failed)
+            .map(|request| &*request.node)
     }
 
     pub(super) fn renewal_state(&self, name: &str) -> Option<RenewalState> {

@@ -256,7 +256,10 @@ impl Task {
             },
             account: self.accounts.choose(local)?.into(),
             open: attempts.order.filter(|_| !self.accounts.is_replacing()),
-            replaces: local.store.certificate(self.name()).and_then(|it| it.ari_id.clone()),
+            replaces: local
+                .store
+                .certificate(self.name())
+                .and_then(|certificate| certificate.ari_id.clone()),
             suspensions: attempts.suspensions,
         };
         self.job.insert(job).advance(&mut local.context())
@@ -401,7 +404,9 @@ impl Task {
     /// next order may use the same name.
     fn finish(&mut self, local: &mut NodeState, outcome: Outcome) -> Option<Outcome> {
         let needed = self.existing_txt_record(local);
-        if let Some(record) = self.txt_record.take().filter(|it| Some(it) != needed.as_ref()) {
+        if let Some(record) =
+            self.txt_record.take().filter(|record| Some(record) != needed.as_ref())
+        {
             self.outcome = Some(outcome);
             self.run_command(local, false, record);
             return None;

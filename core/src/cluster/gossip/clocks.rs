@@ -36,7 +36,8 @@ impl Machine {
     /// clock is ahead of this node's clock.
     pub(crate) fn clock_offsets(&self, now: Instant) -> impl Iterator<Item = (&Member, i64)> {
         self.members.live_members().filter_map(move |known| {
-            let reading = known.clock.filter(|it| now.since(it.received_at) <= SAMPLE_LIFETIME)?;
+            let reading =
+                known.clock.filter(|reading| now.since(reading.received_at) <= SAMPLE_LIFETIME)?;
             let theirs = reading.unix_time.as_unix() + now.since(reading.received_at).as_secs();
             Some((&known.member, theirs.checked_signed_diff(self.unix_time?.as_unix())?))
         })

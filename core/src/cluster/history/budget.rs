@@ -40,7 +40,7 @@ impl EvictionPlan {
         usages.sort_unstable_by_key(|usage| (usage.owner, usage.expires, usage.endpoint));
         let owners: Vec<_> = usages.chunk_by(|a, b| a.owner == b.owner).collect();
         let cost = |all: &[Usage<'_>], limit| {
-            all.iter().map(|it| it.cost_at_capacity(limit)).sum::<usize>()
+            all.iter().map(|usage| usage.cost_at_capacity(limit)).sum::<usize>()
         };
         let share = fair_share(owners.iter().map(|all| cost(all, CAPACITY_MAX)).collect(), budget);
         let (mut plan, mut total, mut largest) = (Self::default(), 0, BinaryHeap::new());

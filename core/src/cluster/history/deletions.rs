@@ -39,8 +39,9 @@ impl Deletions {
         agent: &Agent,
     ) -> bool {
         let deletion = self.0.get(&agent.subject).filter(|deletion| !deletion.is_name_reused);
-        deletion.is_some_and(|it| it.deleted_at.abs_diff(now / 1_000) <= PROPAGATION_SECONDS)
-            && agent.subject == endpoint.tenant_name()
+        deletion.is_some_and(|deletion| {
+            deletion.deleted_at.abs_diff(now / 1_000) <= PROPAGATION_SECONDS
+        }) && agent.subject == endpoint.tenant_name()
     }
 
     /// Returns whether these failures concern a tenant that has since been deleted.

@@ -205,7 +205,8 @@ impl Log {
     /// revision may have been dropped. Such an entry is therefore kept only if the version of its
     /// own node has it, or of the writer if that node is not this one.
     pub(super) fn merge(&mut self, other: &Self, nodes: &Nodes) {
-        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut theirs: BTreeMap<_, _> =
+            other.entries.iter().map(|entry| (entry.key(), entry)).collect();
         self.entries.retain_mut(|entry| match theirs.remove(&entry.key()) {
             Some(other) => {
                 if other.revision > entry.revision {
@@ -223,7 +224,8 @@ impl Log {
 
     /// Returns which changes of this log are missing from `other`, the current record.
     pub(super) fn missing_from(&self, other: &Self, me: InstanceId) -> MissingChanges {
-        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut theirs: BTreeMap<_, _> =
+            other.entries.iter().map(|entry| (entry.key(), entry)).collect();
         let mut missing = if self.notification > other.notification {
             MissingChanges::Own
         } else {

@@ -263,10 +263,9 @@ impl History {
         };
         if let TunnelChange::Opened(agent, ..) = &mut change {
             // An agent must not take over another agent's entry by claiming its instance ID.
-            if log
-                .connected_agent(by, agent.instance)
-                .is_some_and(|it| it.restart_stable_key() != agent.restart_stable_key())
-            {
+            if log.connected_agent(by, agent.instance).is_some_and(|connected| {
+                connected.restart_stable_key() != agent.restart_stable_key()
+            }) {
                 agent.instance = agent.fallback_instance_id();
             }
             let instance = agent.instance;
@@ -357,7 +356,8 @@ impl History {
         }
         self.store.erase_tenant(self.clock.now(), name);
         if let Some(own) = self.unattributed.get_mut(&self.nodes.local_id())
-            && own.0.extract_if(.., |it| it.failure.tenants().any(|one| one == name)).count() > 0
+            && own.0.extract_if(.., |entry| entry.failure.tenants().any(|one| one == name)).count()
+                > 0
         {
             self.set_timer(Timer::WriteUnattributed, Duration::ZERO);
         }

@@ -119,7 +119,7 @@ impl Nodes {
 
     /// Forgets the stopped instances whose records have expired.
     pub(super) fn expire(&mut self, now: Millis) {
-        self.others.retain(|node, it| it.expires > now || self.live.contains_key(node));
+        self.others.retain(|node, instance| instance.expires > now || self.live.contains_key(node));
     }
 
     pub(super) const fn local_id(&self) -> InstanceId {
@@ -152,8 +152,10 @@ impl Nodes {
         if self.is_live(node) {
             return None;
         }
-        let (seen, cause) =
-            self.others.get(&node).map_or((0, None), |it| (it.last_seen, it.stop_cause));
+        let (seen, cause) = self
+            .others
+            .get(&node)
+            .map_or((0, None), |instance| (instance.last_seen, instance.stop_cause));
         Some((seen.max(start), cause.or(Some(Cause::NodeDied))))
     }
 
@@ -177,7 +179,8 @@ impl Nodes {
     /// Returns whether `node` has stopped after `since`, and no node has recorded its end.
     pub(super) fn has_died_unnoticed(&self, node: InstanceId, since: Millis) -> bool {
         let instance = self.others.get(&node).filter(|_| !self.is_live(node));
-        instance.is_some_and(|it| it.stop_cause.is_none() && it.last_seen >= since)
+        instance
+            .is_some_and(|instance| instance.stop_cause.is_none() && instance.last_seen >= since)
     }
 
     /// Returns when the first of the other live nodes became ready, if any has.
@@ -188,8 +191,10 @@ impl Nodes {
 
     /// Returns whether this node is the oldest live node that has a webhook and is not stopping.
     pub(super) fn is_webhook_sender(&self) -> bool {
-        let can_send = |it: &Instance| {
-            it.has_webhook && it.started > 0 && it.stop_cause != Some(Cause::NodeDrained)
+        let can_send = |instance: &Instance| {
+            instance.has_webhook
+                && instance.started > 0
+                && instance.stop_cause != Some(Cause::NodeDrained)
         };
         let is_older = |node: &InstanceId| {
             let other = self.others.get(node).filter(|other| can_send(other));
@@ -200,7 +205,8 @@ impl Nodes {
 
     /// Returns since when any node has had a webhook.
     pub(super) fn webhook_since(&self) -> Millis {
-        let others = self.others.values().filter(|it| it.has_webhook && it.started > 0);
+        let others =
+            self.others.values().filter(|instance| instance.has_webhook && instance.started > 0);
         others.fold(self.local.started, |since, instance| since.min(instance.started))
     }
 }

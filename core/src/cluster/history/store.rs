@@ -111,8 +111,10 @@ impl Store {
     ) {
         let known = self.slots.get(endpoint).filter(|slot| slot.value != value);
         let theirs = Log::decode(&value);
-        let epoch =
-            known.map_or_else(|| self.deletions.min_valid_epoch(endpoint), |it| it.summary.epoch);
+        let epoch = known.map_or_else(
+            || self.deletions.min_valid_epoch(endpoint),
+            |stored| stored.summary.epoch,
+        );
         if theirs.as_ref().is_some_and(|log| log.epoch < epoch) {
             // Replace the history of a deleted tenant with the current one, or with an eviction.
             let at = now.instant + REPAIR_DELAY + self.jitter(REPAIR_DELAY);
@@ -209,7 +211,8 @@ impl Store {
         let count = log.entries.len();
         log.trim(nodes, self.retention_cutoff(now), capacity);
         let is_changed = slot.is_changed || log.entries.len() < count;
-        let ends = log.entries.iter().map(|it| nodes.end_of(it).map_or(now.unix, |end| end.0));
+        let ends =
+            log.entries.iter().map(|entry| nodes.end_of(entry).map_or(now.unix, |end| end.0));
         let (value, expires): (Arc<[u8]>, _) = if is_changed {
             (log.encode().into(), ends.max().unwrap_or(now.unix) + self.retention)
         } else {

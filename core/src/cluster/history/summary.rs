@@ -44,9 +44,12 @@ pub(super) struct OpenEntry {
 impl Summary {
     pub(super) fn from_log(log: &Log) -> Self {
         let of_kind = |kind| log.entries.iter().filter(move |entry| entry.kind == kind);
-        let newest =
-            log.entries.iter().max_by_key(|it| (it.kind == Kind::Tunnel, it.last_started_at));
-        let addresses: BTreeSet<_> = of_kind(Kind::Tunnel).map(|it| it.agent.address).collect();
+        let newest = log
+            .entries
+            .iter()
+            .max_by_key(|entry| (entry.kind == Kind::Tunnel, entry.last_started_at));
+        let addresses: BTreeSet<_> =
+            of_kind(Kind::Tunnel).map(|entry| entry.agent.address).collect();
         let refusals =
             of_kind(Kind::Refused).map(|entry| (entry.first_started_at, entry.last_started_at));
         let open = |entry: &Entry| {
@@ -58,8 +61,8 @@ impl Summary {
             addresses: addresses.into_iter().collect(),
             refusal_times: refusals.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
             last_refusal_cause: of_kind(Kind::Refused)
-                .max_by_key(|it| it.last_started_at)
-                .and_then(|it| it.cause),
+                .max_by_key(|entry| entry.last_started_at)
+                .and_then(|entry| entry.cause),
             oldest_start: log.entries.iter().map(|entry| entry.first_started_at).min().unwrap_or(0),
             epoch: log.epoch,
             open_entries: log
@@ -68,9 +71,14 @@ impl Summary {
                 .filter(|entry| entry.end.is_none())
                 .map(open)
                 .collect(),
-            last_close: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
+            last_close: of_kind(Kind::Tunnel)
+                .filter_map(|entry| Some((entry.end?, entry.cause)))
+                .max(),
             has_only_doctor: log.trimmed_until == 0
-                && log.entries.iter().all(|it| it.agent.version.starts_with(Agent::DOCTOR_PREFIX)),
+                && log
+                    .entries
+                    .iter()
+                    .all(|entry| entry.agent.version.starts_with(Agent::DOCTOR_PREFIX)),
         }
     }
 
@@ -113,8 +121,9 @@ impl Summary {
     /// tunnel that is still recorded as open counts as closed at `now`.
     pub(super) fn offline_since(&self, nodes: &Nodes, now: Millis) -> Option<Millis> {
         let tunnels = self.open_entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
-        let ends = tunnels
-            .map(|it| nodes.end_of_open(it.node, it.last_started_at).map_or(now, |end| end.0));
+        let ends = tunnels.map(|entry| {
+            nodes.end_of_open(entry.node, entry.last_started_at).map_or(now, |end| end.0)
+        });
         ends.chain(self.last_close.map(|end| end.0))
             .max()
             .or_else(|| self.refusal_times.map(|(first, _)| first))

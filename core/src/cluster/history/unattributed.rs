@@ -73,8 +73,9 @@ impl UnattributedFailures {
     pub(super) fn add(&mut self, failure: UnattributedFailure, now: Millis) -> bool {
         self.0.retain(|series| now < series.last_seen + RETENTION);
         let known = self.0.iter().position(|series| series.failure == failure);
-        let (first, count) =
-            known.map(|at| self.0.remove(at)).map_or((now, 0), |it| (it.first_seen, it.count));
+        let (first, count) = known
+            .map(|at| self.0.remove(at))
+            .map_or((now, 0), |entry| (entry.first_seen, entry.count));
         let owner = Owner::from_address(failure.address);
         let is_same = |series: &FailureSeries| Owner::from_address(series.failure.address) == owner;
         if self.0.iter().filter(|series| is_same(series)).count() >= PER_ADDRESS_MAX

@@ -45,14 +45,18 @@ impl Object for Domain {
     const NAME: &str = "domain";
 
     fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
-        if later.iter().chain(&earlier).any(|it| it.claim.is_none()) {
+        if later.iter().chain(&earlier).any(|domain| domain.claim.is_none()) {
             // With two different endpoints, either one may have lost the domain on the other node.
             return later.filter(|later| Some(later) == earlier.as_ref());
         }
         // Deleting a claim starts a generation, so within one, `None` means "not created yet".
         let both = earlier.iter().chain(&later);
-        let newest = both.clone().max_by_key(|it| (it.epoch, it.claim.map(|it| it.revision)))?;
-        let proofs = both.filter(|it| it.epoch == newest.epoch).filter_map(|it| it.claim?.proven);
+        let newest = both
+            .clone()
+            .max_by_key(|domain| (domain.epoch, domain.claim.map(|claim| claim.revision)))?;
+        let proofs = both
+            .filter(|domain| domain.epoch == newest.epoch)
+            .filter_map(|domain| domain.claim?.proven);
         let claim = newest.claim.map(|claim| Claim { proven: proofs.min(), ..claim });
         Some(Self { claim, ..newest.clone() })
     }
@@ -61,7 +65,7 @@ impl Object for Domain {
 impl Entry<Domain> {
     /// Prepares a deletion. The deletion of a claim must win over a concurrent proof.
     pub(crate) fn prepare_deletion(self) -> Self {
-        let is_claim = self.object.as_ref().is_some_and(|it| it.claim.is_some());
+        let is_claim = self.object.as_ref().is_some_and(|domain| domain.claim.is_some());
         Self { generation: self.generation.saturating_add(is_claim.into()), ..self }
     }
 }

@@ -93,8 +93,8 @@ impl DomainIndex {
             self.keys_by_owner.remove(&(name.into(), key.into()));
         }
         let new = Entry::<Domain>::decode(record).and_then(|entry| entry.object);
-        let new = new.filter(|it| it.epoch >= owner_epoch(registry, &it.endpoint));
-        let name = new.as_ref().map(|it| owning_tenant(&it.endpoint));
+        let new = new.filter(|domain| domain.epoch >= owner_epoch(registry, &domain.endpoint));
+        let name = new.as_ref().map(|domain| owning_tenant(&domain.endpoint));
         if let Some(name) = name.or(claimant.filter(|_| record.expires == NEVER_EXPIRES)) {
             self.keys_by_owner.insert((name.into(), key.into()));
         }

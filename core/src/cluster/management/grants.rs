@@ -170,7 +170,7 @@ pub(crate) fn matches_revocation(
     let tenant = key.split('/').next().unwrap_or_default();
     let grant =
         Grant { subject: Some(revocation_name(tenant)), name: tenant.into(), ..Grant::default() };
-    let is_covered = |id| credential.endpoints.iter().any(|it| it.fits(&id));
+    let is_covered = |id| credential.endpoints.iter().any(|pattern| pattern.fits(&id));
     revocation.revokes_token(&grant)
         || revocation.of == Revoked::Endpoint
             && revocation.name.text().parse().is_ok_and(is_covered)

@@ -65,7 +65,7 @@ impl Index {
         };
         let exists = object.is_some();
         let Tenant { suspended, limits, .. } = object.unwrap_or_default();
-        let before = self.registry.tenants.get(name).map(|it| (it.epoch, it.exists));
+        let before = self.registry.tenants.get(name).map(|tenant| (tenant.epoch, tenant.exists));
         let state =
             TenantState { epoch: generation, deleted_at: deleted, exists, suspended, limits };
         self.registry.tenants.set(name, Some(state));
@@ -88,9 +88,11 @@ impl Index {
         let tenant = key.split_once('/').and_then(|(name, _)| self.registry.tenant(name));
         let entry = Entry::<Credential>::decode(record);
         let current = owner_epoch(&self.registry, key.split('/').next().unwrap_or_default());
-        let deleted = entry.as_ref().filter(|it| it.object.is_none() || it.generation < current);
+        let deleted =
+            entry.as_ref().filter(|entry| entry.object.is_none() || entry.generation < current);
         let deleted = deleted.map(|_| ());
-        let entry = entry.filter(|entry| tenant.is_some_and(|it| it.epoch == entry.generation));
+        let entry =
+            entry.filter(|entry| tenant.is_some_and(|tenant| tenant.epoch == entry.generation));
         let active = entry.and_then(|Entry { object, created, .. }| {
             let scope = object.as_ref()?.effective_scope();
             let endpoints = object.as_ref()?.patterns().flat_map(EndpointPattern::parse).collect();

@@ -137,10 +137,10 @@ impl Object for Tenant {
             limit(&tenant.limits).into_iter().chain(limit(&other.limits)).min()
         };
         let limits = TenantLimits {
-            endpoints: lower(|it| it.endpoints),
-            tunnels: lower(|it| it.tunnels),
-            requests: lower(|it| it.requests),
-            bandwidth: lower(|it| it.bandwidth),
+            endpoints: lower(|limits| limits.endpoints),
+            tunnels: lower(|limits| limits.tunnels),
+            requests: lower(|limits| limits.requests),
+            bandwidth: lower(|limits| limits.bandwidth),
         };
         Some(Self { suspended: tenant.suspended || other.suspended, limits, ..tenant })
     }

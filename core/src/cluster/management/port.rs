@@ -76,7 +76,7 @@ impl Reservation {
 
     /// Returns whether another tenant has taken the endpoint's name, even if only for a while.
     pub(crate) fn is_endpoint_taken_over(&self, registry: &Registry) -> bool {
-        let name = self.target.as_ref().map(|it| owning_tenant(&it.endpoint));
+        let name = self.target.as_ref().map(|target| owning_tenant(&target.endpoint));
         let is_taken =
             |name| registry.tenant(name).is_some() || owner_epoch(registry, name) > self.name_epoch;
         name != self.tenant.as_deref() && name.is_some_and(is_taken)
@@ -103,7 +103,7 @@ impl Reservation {
         let target = both.filter(|(one, other)| one.endpoint == other.endpoint).map(|(a, b)| {
             Target { tcp: a.tcp && b.tcp, udp: a.udp && b.udp, endpoint: a.endpoint }
         });
-        let target = target.filter(|it| it.tcp || it.udp);
+        let target = target.filter(|target| target.tcp || target.udp);
         let conflict = target.is_none() && (had_targets || self.conflict || other.conflict);
         let (used, name_epoch) = (self.used || other.used, self.name_epoch.min(other.name_epoch));
         let is_deleted = target.is_none() && !conflict;

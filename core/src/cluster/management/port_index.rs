@@ -20,11 +20,12 @@ impl PortIndex {
     /// Applies a record that has changed.
     pub(super) fn apply(&mut self, record: &Record, registry: &mut Registry) {
         if let Some(node) = record.key_text().strip_prefix('~') {
-            let failures = record.value.as_ref().and_then(|it| serde_json::from_slice(it).ok());
+            let failures = record.value.as_ref().and_then(|json| serde_json::from_slice(json).ok());
             self.bind_failures.insert_or_remove(node.into(), failures);
             return;
         }
-        let number = record.key_text().parse().ok().filter(|it| key(*it) == record.key_text());
+        let number =
+            record.key_text().parse().ok().filter(|number| key(*number) == record.key_text());
         let Some(number) = number else { return };
         for name in self.related_tenant_names(number) {
             self.by_tenant_name.remove(&(name, number));
@@ -35,7 +36,8 @@ impl PortIndex {
         if disconnected > Some(registry.last_disconnection(number)) {
             registry.port_disconnections.set(record.key_text(), disconnected);
         }
-        let state = entry.map_or((None, u64::MAX), |it| (it.object, it.updated.max(it.deleted)));
+        let state = entry
+            .map_or((None, u64::MAX), |entry| (entry.object, entry.updated.max(entry.deleted)));
         self.all.insert(number, state);
         for name in self.related_tenant_names(number) {
             self.by_tenant_name.insert((name, number));
@@ -50,9 +52,10 @@ impl PortIndex {
 
     /// Returns a port's reservation, unless its tenant has been deleted.
     pub(crate) fn reservation(&self, number: u16, registry: &Registry) -> Option<&Reservation> {
-        let epoch = |name: &String| registry.tenants.get(name).map_or(0, |it| it.epoch);
-        self.stored_reservation(number)
-            .filter(|it| it.tenant.as_ref().is_none_or(|t| it.epoch >= epoch(t)))
+        let epoch = |name: &String| registry.tenants.get(name).map_or(0, |tenant| tenant.epoch);
+        self.stored_reservation(number).filter(|reservation| {
+            reservation.tenant.as_ref().is_none_or(|t| reservation.epoch >= epoch(t))
+        })
     }
 
     /// Iterates over the ports that are reserved for a tenant.
@@ -63,7 +66,7 @@ impl PortIndex {
     ) -> impl Iterator<Item = (u16, &'a Reservation)> {
         let all =
             self.ports_depending_on(name).filter_map(|n| Some((n, self.reservation(n, registry)?)));
-        all.filter(move |(_, it)| it.tenant.as_deref() == Some(name))
+        all.filter(move |(_, reservation)| reservation.tenant.as_deref() == Some(name))
     }
 
     /// Returns whether any tenant may get the port at this Unix time.
@@ -71,8 +74,8 @@ impl PortIndex {
         let Some((state, changed)) = self.all.get(&number) else { return true };
         let tenant = self
             .stored_reservation(number)
-            .and_then(|it| registry.tenants.get(it.tenant.as_ref()?));
-        let since = tenant.map_or(*changed, |it| it.deleted_at.max(*changed));
+            .and_then(|reservation| registry.tenants.get(reservation.tenant.as_ref()?));
+        let since = tenant.map_or(*changed, |tenant| tenant.deleted_at.max(*changed));
         *state == Some(PublicPort::Free)
             || self.reservation(number, registry).is_none() && has_cooled_down(since, unix)
     }
@@ -82,7 +85,7 @@ impl PortIndex {
         let state = self.all.get(&number);
         matches!(state, Some((Some(PublicPort::Contested), since))
             if !has_cooled_down(*since, unix))
-            || self.reservation(number, registry).is_some_and(|it| it.conflict)
+            || self.reservation(number, registry).is_some_and(|reservation| reservation.conflict)
     }
 
     /// Iterates over the numbers that have a record.
@@ -91,8 +94,10 @@ impl PortIndex {
     }
 
     fn stored_reservation(&self, number: u16) -> Option<&Reservation> {
-        let (Some(PublicPort::Reserved(it)), _) = self.all.get(&number)? else { return None };
-        Some(it)
+        let (Some(PublicPort::Reserved(reservation)), _) = self.all.get(&number)? else {
+            return None;
+        };
+        Some(reservation)
     }
 
     fn related_tenant_names(&self, number: u16) -> Vec<String> {
@@ -102,7 +107,7 @@ impl PortIndex {
         tenant
             .iter()
             .cloned()
-            .chain(target.iter().map(|it| owning_tenant(&it.endpoint).into()))
+            .chain(target.iter().map(|target| owning_tenant(&target.endpoint).into()))
             .collect()
     }
 
@@ -127,9 +132,11 @@ impl PortIndex {
 
     /// A port is open only while its tenant exists, and until another tenant takes its endpoint.
     fn open_port(&self, number: u16, registry: &Registry) -> Option<OpenPort> {
-        let port =
-            self.stored_reservation(number).filter(|it| !it.is_endpoint_taken_over(registry))?;
-        let exists = |name: &String| registry.tenant(name).is_some_and(|it| it.epoch == port.epoch);
+        let port = self
+            .stored_reservation(number)
+            .filter(|reservation| !reservation.is_endpoint_taken_over(registry))?;
+        let exists =
+            |name: &String| registry.tenant(name).is_some_and(|tenant| tenant.epoch == port.epoch);
         let target = port.target.as_ref().filter(|_| port.tenant.as_ref().is_none_or(exists))?;
         if port.is_plain_name_suspended(registry) {
             return None;

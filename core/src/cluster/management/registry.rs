@@ -156,7 +156,8 @@ impl Registry {
 
     /// Returns a tenant's limits, if they restrict its endpoints or tunnels.
     pub(crate) fn tunnel_limits(&self, name: &str) -> Option<TenantLimits> {
-        Some(self.tenant(name)?.limits).filter(|it| it.endpoints.or(it.tunnels).is_some())
+        Some(self.tenant(name)?.limits)
+            .filter(|limits| limits.endpoints.or(limits.tunnels).is_some())
     }
 
     /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
@@ -166,7 +167,7 @@ impl Registry {
 
     /// Iterates over the public ports that lead to a TCP or UDP endpoint.
     pub(crate) fn ports_of<'a>(&'a self, key: &'a RouteKey) -> impl Iterator<Item = u16> {
-        let has_protocol = |it: &OpenPort| it.protocols.contains(&key.protocol);
+        let has_protocol = |port: &OpenPort| port.protocols.contains(&key.protocol);
         let all = self.ports_by_endpoint.get(key.id.as_str()).into_iter().flatten().copied();
         all.filter(move |number| {
             self.ports.get(&super::port::key(*number)).is_some_and(has_protocol)

@@ -330,7 +330,9 @@ impl Machine {
             let (version, expires) = (later.version + 1, later.expires.max(earlier.expires));
             Some(Record { version, expires, value, ..later.clone() })
         });
-        merged.filter(|it| it.version < VERSION_LIMIT && it.has_valid_size()).unwrap_or(record)
+        merged
+            .filter(|record| record.version < VERSION_LIMIT && record.has_valid_size())
+            .unwrap_or(record)
     }
 
     /// Adds a record that exists outside of replication, as version 0. Every write or deletion of
@@ -392,7 +394,8 @@ impl Machine {
             Page { from, up_to_sequence: self.summary().sequence, last: true, records: Vec::new() };
         let mut cost = 0;
         let is_wanted = |kind: Kind| self.set.is_replicated(kind) && wants(kind);
-        for (sequence, record) in self.set.changed_after(after).filter(|(_, it)| is_wanted(it.kind))
+        for (sequence, record) in
+            self.set.changed_after(after).filter(|(_, record)| is_wanted(record.kind))
         {
             cost += record.cost();
             if cost > PAGE_COST_MAX {

@@ -77,7 +77,7 @@ impl Peer {
         if page.last {
             self.priority_pass = PriorityPass::NotStarted;
         } else if self.priority_pass == PriorityPass::NotStarted
-            && page.records.iter().any(|it| it.kind.is_history())
+            && page.records.iter().any(|record| record.kind.is_history())
         {
             self.priority_pass = PriorityPass::After(page.up_to_sequence);
         }

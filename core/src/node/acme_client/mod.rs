@@ -145,7 +145,7 @@ impl AcmeClient {
             ToAcme::Snapshot(new) => {
                 let served = new.challenges.as_ref();
                 self.unconfirmed_challenges
-                    .take_if(|sent| served.is_some_and(|it| Arc::ptr_eq(it, sent)));
+                    .take_if(|sent| served.is_some_and(|challenges| Arc::ptr_eq(challenges, sent)));
                 let old = core::mem::replace(&mut self.snapshot, Arc::clone(&new));
                 if new.changes_certificate_names(&old) {
                     self.update_names(now);

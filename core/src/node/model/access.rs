@@ -94,8 +94,10 @@ impl Access {
     pub(in crate::node) fn user_digest(&self) -> String {
         let Grant { id, subject, name, .. } = self.grant();
         let owner = if name.is_empty() { id } else { subject };
-        let (issuer, owner) =
-            (self.grant().subject_namespace(), owner.as_ref().map_or("", |it| it.split_issuer().0));
+        let (issuer, owner) = (
+            self.grant().subject_namespace(),
+            owner.as_ref().map_or("", |owner| owner.split_issuer().0),
+        );
         // A long `owner` ends in a hash that does not resist collisions, so `name` is included.
         HEXLOWER
             .encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split_issuer().0)))
@@ -132,8 +134,10 @@ impl Access {
         let is_foreign = self.has_subdomains && self.principal.is_foreign_subdomain(endpoint);
         let is_revoked =
             self.revoked_endpoints.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
-        let is_taken =
-            self.registry.iter().any(|it| it.denies_plain_name_access(&self.principal, endpoint));
+        let is_taken = self
+            .registry
+            .iter()
+            .any(|registry| registry.denies_plain_name_access(&self.principal, endpoint));
         let is_suspended = self.is_suspended() && endpoint.tenant_name() != self.name();
         self.grant().covers(endpoint) && !is_foreign && !is_revoked && !is_taken && !is_suspended
     }
@@ -146,7 +150,7 @@ impl Access {
 
     /// Returns whether the token is a suspended tenant's credential with plain names.
     pub(in crate::node) fn is_suspended(&self) -> bool {
-        self.registry.iter().any(|it| it.suspends_plain_names(&self.principal))
+        self.registry.iter().any(|registry| registry.suspends_plain_names(&self.principal))
     }
 
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.

@@ -326,7 +326,9 @@ impl NodeConfig {
     /// then have newer records, so it waits for none.
     pub(in crate::node) fn starts_single(&self) -> bool {
         let was_single = || {
-            self.storage.as_ref().is_some_and(|it| it.was_single() && it.is_established())
+            self.storage
+                .as_ref()
+                .is_some_and(|stored| stored.was_single() && stored.is_established())
                 && !self.abort_if_join_fails
         };
         self.may_be_single && (self.seeds.is_empty() || was_single())

@@ -82,7 +82,8 @@ impl Roster {
             };
             let name = String::from(member.id.as_str());
             let address = member.addr.to_string();
-            let is_replaced = occupants.get(&address).is_some_and(|it| it.boot != member.boot);
+            let is_replaced =
+                occupants.get(&address).is_some_and(|occupant| occupant.boot != member.boot);
             let is_forgotten =
                 absence == Absence::Dead && departures::has_departed(records, &address, &name);
             if absence != Absence::Unreachable && is_replaced || is_forgotten {
@@ -93,7 +94,7 @@ impl Roster {
         }
         for Watermark { node: name, address, .. } in Watermark::all(records) {
             let is_member = occupants.contains_key(&address)
-                || gossip.members().chain([gossip.me()]).any(|it| it.id.as_str() == name);
+                || gossip.members().chain([gossip.me()]).any(|member| member.id.as_str() == name);
             if !is_member && !departures::has_departed(records, &address, &name) {
                 let absence = Absence::Dead;
                 roster.missing.push(MissingNode { name, address, absence, since: None });

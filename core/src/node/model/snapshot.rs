@@ -75,7 +75,7 @@ impl Snapshot {
     /// Returns the URLs at which clients reach an endpoint.
     pub(in crate::node) fn urls(&self, public: Option<&PublicUrl>, key: &RouteKey) -> Vec<String> {
         if key.protocol == Protocol::Http {
-            return public.map(|it| it.urls_for(&key.id, &self.rules.hosts)).unwrap_or_default();
+            return public.map(|url| url.urls_for(&key.id, &self.rules.hosts)).unwrap_or_default();
         }
         self.registry.ports_of(key).map(|number| port_url(public, key, number)).collect()
     }

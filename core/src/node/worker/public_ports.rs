@@ -53,7 +53,7 @@ impl PublicPorts {
     pub(super) fn update(&mut self, before: &Registry, registry: &Registry) {
         for key in registry.ports.changes_since(&before.ports) {
             let (old, new) = (before.ports.get(key), registry.ports.get(key));
-            let Some(number) = old.or(new).map(|it| it.number) else { continue };
+            let Some(number) = old.or(new).map(|port| port.number) else { continue };
             for protocol in [Protocol::Tcp, Protocol::Udp] {
                 let target = endpoint(new, protocol);
                 if number % self.workers == self.worker.0 && target != endpoint(old, protocol) {
@@ -149,7 +149,7 @@ impl PublicPorts {
 }
 
 fn endpoint(port: Option<&OpenPort>, protocol: Protocol) -> Option<EndpointId> {
-    port.filter(|it| it.protocols.contains(&protocol)).map(|it| it.endpoint.clone())
+    port.filter(|port| port.protocols.contains(&protocol)).map(|port| port.endpoint.clone())
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -145,7 +145,7 @@ impl Ticket {
 
     fn format(self, number: u64) -> String {
         let [listener, secret] =
-            [self.listener_digest.0, self.secret.0].map(|it| HEXLOWER.encode(&it));
+            [self.listener_digest.0, self.secret.0].map(|bytes| HEXLOWER.encode(&bytes));
         format!("{listener}.{secret}.{number}")
     }
 }

@@ -98,9 +98,9 @@ impl Liveness {
     /// continued without resumption, so a short timeout does not apply.
     pub(super) fn on_call_lost(&mut self, now: Instant, is_replaced: bool) {
         self.last_ping_at = None;
-        if is_replaced || self.suspension.is_some_and(|it| it.is_handover) {
+        if is_replaced || self.suspension.is_some_and(|suspension| suspension.is_handover) {
             self.on_silent(now);
-            self.suspension.iter_mut().for_each(|it| it.is_handover = true);
+            self.suspension.iter_mut().for_each(|suspension| suspension.is_handover = true);
         } else {
             self.suspend(now, if self.is_ticket_confirmed { self.timeout } else { Duration::ZERO });
         }
@@ -133,7 +133,7 @@ impl Liveness {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let expires_at = self.suspension.map(|it| it.expires_at);
+        let expires_at = self.suspension.map(|suspension| suspension.expires_at);
         [self.next_ping_at, self.silence_deadline, expires_at].into_iter().flatten().min()
     }
 
@@ -146,7 +146,7 @@ impl Liveness {
     }
 
     pub(super) fn has_expired(&self, now: Instant) -> bool {
-        self.suspension.is_some_and(|it| it.expires_at <= now)
+        self.suspension.is_some_and(|suspension| suspension.expires_at <= now)
     }
 
     fn schedule_ping_by(&mut self, latest: Instant) {
@@ -161,9 +161,9 @@ impl Liveness {
     }
 
     fn suspend(&mut self, now: Instant, total: Duration) {
-        let since = self.suspension.map_or(now, |it| it.since);
+        let since = self.suspension.map_or(now, |suspension| suspension.since);
         let expires_at = (since + total).max(now + self.timeout.min(RECONNECT_TIME_MIN));
-        let is_handover = self.suspension.is_some_and(|it| it.is_handover);
+        let is_handover = self.suspension.is_some_and(|suspension| suspension.is_handover);
         self.suspension = Some(Suspension { since, expires_at, is_handover });
         (self.next_ping_at, self.silence_deadline) = (None, None);
     }

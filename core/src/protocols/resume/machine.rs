@@ -160,7 +160,7 @@ impl Machine {
 
     /// Handles the reset of the current call, which suspends or ends the connection.
     pub fn detach_call(&mut self, now: Instant, reason: Reason) {
-        let is_replaced = self.call.take().is_some_and(|it| it.has_resume_attempt)
+        let is_replaced = self.call.take().is_some_and(|call| call.has_resume_attempt)
             && ResumeReason::MovedToNewCall.matches(reason);
         self.flush_deadline = None;
         self.sender.pause_until_ack();

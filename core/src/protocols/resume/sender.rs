@@ -139,7 +139,8 @@ impl Sender {
     /// Returns whether [`write_next_record`](Self::write_next_record) has a record.
     pub(super) fn has_record_to_send(&self) -> bool {
         let has_signal = self.fin == SignalState::Queued || self.reset == SignalState::Queued;
-        self.credit.is_some_and(|it| if self.unsent.is_empty() { has_signal } else { it > 0 })
+        self.credit
+            .is_some_and(|credit| if self.unsent.is_empty() { has_signal } else { credit > 0 })
     }
 
     /// Returns whether data waits only because the peer's socket accepts no more.

@@ -31,7 +31,7 @@ impl Queue {
         if self
             .batches
             .back()
-            .is_none_or(|it| it.arrived != now || it.bytes.len() >= BATCH_BYTES_MAX)
+            .is_none_or(|batch| batch.arrived != now || batch.bytes.len() >= BATCH_BYTES_MAX)
         {
             self.memory_usage += BATCH_OVERHEAD;
             self.batches.reserve_exact(usize::from(self.batches.capacity() == 0));
@@ -53,7 +53,7 @@ impl Queue {
         if batch.is_none() {
             self.batches.shrink_to(1);
         }
-        batch.map(|it| it.bytes)
+        batch.map(|batch| batch.bytes)
     }
 
     /// Drops all datagrams, because their flow has ended.
@@ -70,13 +70,15 @@ impl Queue {
 
     /// Drops the datagrams that have waited too long.
     pub(super) fn expire(&mut self, now: Instant, losses: &mut DropCounts) {
-        while self.batches.front().is_some_and(|it| now.since(it.arrived) > QUEUE_DELAY_MAX) {
-            losses.add(DropReason::Congestion, self.pop_batch().map_or(0, |it| it.count));
+        while self.batches.front().is_some_and(|batch| now.since(batch.arrived) > QUEUE_DELAY_MAX) {
+            losses.add(DropReason::Congestion, self.pop_batch().map_or(0, |batch| batch.count));
         }
     }
 
     fn pop_batch(&mut self) -> Option<Batch> {
-        self.batches.pop_front().inspect(|it| self.memory_usage -= BATCH_OVERHEAD + it.bytes.len())
+        self.batches
+            .pop_front()
+            .inspect(|batch| self.memory_usage -= BATCH_OVERHEAD + batch.bytes.len())
     }
 }
 
@@ -95,7 +97,8 @@ impl Decoder {
                 bytes = rest;
                 continue;
             }
-            let length = self.0.first_chunk().map_or(0, |it| u16::from_be_bytes(*it).into());
+            let length =
+                self.0.first_chunk().map_or(0, |prefix| u16::from_be_bytes(*prefix).into());
             let missing = LENGTH_PREFIX_BYTES + length - self.0.len();
             let (part, rest) = bytes.split_at(missing.min(bytes.len()));
             self.0.extend_from_slice(part);

@@ -38,7 +38,11 @@ impl Call {
     pub(crate) fn can_migrate(&self) -> bool {
         self.record.is_accepted_udp_flow()
             || self.record.is_resumable
-                && self.stats.record_reader.as_ref().is_none_or(|it| !it.is_pinned_to_call())
+                && self
+                    .stats
+                    .record_reader
+                    .as_ref()
+                    .is_none_or(|reader| !reader.is_pinned_to_call())
     }
 
     /// Refines the `reason` for which an attempt to resume has found no further target.
@@ -46,7 +50,8 @@ impl Call {
         if !self.record.is_resumption || reason == Reason::Draining {
             return reason;
         }
-        let has_successor = self.refusing_targets.iter().any(|it| it.failure == Failure::Stale);
+        let has_successor =
+            self.refusing_targets.iter().any(|refusal| refusal.failure == Failure::Stale);
         if has_successor { ResumeReason::AgentReplaced.to_wire() } else { Reason::NoUpstream }
     }
 

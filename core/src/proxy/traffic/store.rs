@@ -251,7 +251,10 @@ impl Store {
 
     /// Returns the traffic of an endpoint in the current step and the `window` steps before it.
     pub(crate) fn activity(&self, of: &RouteKey, now: Instant, window: u64) -> Activity {
-        self.endpoints.get(of).map(|it| it.activity(self.step_at(now), window)).unwrap_or_default()
+        self.endpoints
+            .get(of)
+            .map(|stats| stats.activity(self.step_at(now), window))
+            .unwrap_or_default()
     }
 
     /// Returns whether an endpoint lost its last upstream later than `time`.
@@ -294,7 +297,10 @@ impl Store {
 
     /// Returns the steps of an endpoint, by how many steps ago they were.
     pub(crate) fn series(&self, of: &RouteKey, now: Instant) -> BTreeMap<u8, SparseCounts> {
-        self.endpoints.get(of).map(|it| it.steps_by_age(self.step_at(now))).unwrap_or_default()
+        self.endpoints
+            .get(of)
+            .map(|stats| stats.steps_by_age(self.step_at(now)))
+            .unwrap_or_default()
     }
 
     /// Iterates over the endpoints with traffic in the window, each with an estimate of its `rank`.

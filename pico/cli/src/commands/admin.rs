@@ -174,7 +174,7 @@ impl Session {
         let content_type = body.as_ref().map(|_| ("Content-Type", "application/json"));
         let mut request = self.build_request(method, target);
         for (name, value) in header.into_iter().chain(content_type) {
-            request = request.and_then(|it| it.header(name, value));
+            request = request.and_then(|request| request.header(name, value));
         }
         let request =
             request.map_err(|why| self.request_error(&why))?.body(body.unwrap_or_default());

@@ -89,13 +89,15 @@ impl AdminTarget {
             });
         }
         let profile = selection.load().map_err(Refusal)?;
-        if let Some(target) = profile.as_ref().and_then(|(name, it)| Self::of_profile(name, it)) {
+        if let Some(target) =
+            profile.as_ref().and_then(|(name, profile)| Self::of_profile(name, profile))
+        {
             return Ok(target);
         }
         let is_usable = |node: &LocalNode| {
             node.is_admin_port_local() && node.config_value("admin.auth.keys-file").is_some()
         };
-        let tenant = profile.as_ref().and_then(|(name, it)| Self::of_tenant(name, it));
+        let tenant = profile.as_ref().and_then(|(name, profile)| Self::of_tenant(name, profile));
         let mut default_source = UrlSource::FlagOrDefault;
         if !is_explicit && !has_token {
             match LocalNode::discover() {
@@ -158,8 +160,9 @@ impl AdminTarget {
 
     /// Returns the tenant API of a profile whose token is a credential that can use the API.
     pub(super) fn of_tenant(name: &str, profile: &Profile) -> Option<Self> {
-        let token = profile.token.clone().filter(|it| is_credential(it.as_bytes()))?;
-        token::unverified_claims(&token).filter(|it| token::credential_scope(it) != "connect")?;
+        let token = profile.token.clone().filter(|token| is_credential(token.as_bytes()))?;
+        token::unverified_claims(&token)
+            .filter(|claims| token::credential_scope(claims) != "connect")?;
         Some(Self {
             url: profile.tenant_api()?,
             credentials: Credentials::Tenant(token),
@@ -208,8 +211,9 @@ impl Credentials {
             }
             Self::SigningKey(key) => {
                 // The subject appears in the audit log. With a colon, it is no invited user's name.
-                let user =
-                    ["SUDO_USER", "USER", "USERNAME"].iter().find_map(|it| env::var(it).ok());
+                let user = ["SUDO_USER", "USER", "USERNAME"]
+                    .iter()
+                    .find_map(|variable| env::var(variable).ok());
                 let subject = format!("local:{}", user.as_deref().unwrap_or("unknown"));
                 let claims = json!({ "aud": token::audience(ADMIN), "sub": subject });
                 issue_token(key, claims, TOKEN_LIFETIME).map(Some)
@@ -220,7 +224,7 @@ impl Credentials {
 
 /// Explains that the profile `name` cannot query the admin port.
 pub(super) fn no_admin_access_message(name: &str, profile: &Profile) -> String {
-    let credential = profile.token.as_deref().filter(|it| is_credential(it.as_bytes()));
+    let credential = profile.token.as_deref().filter(|token| is_credential(token.as_bytes()));
     match credential.and_then(token::unverified_claims).as_ref().map(token::credential_scope) {
         Some("connect") => format!(
             "the credential of profile {name} has the scope connect; reading requires the scope \

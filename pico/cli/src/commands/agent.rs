@@ -55,7 +55,7 @@ pub(super) fn run<P: Platform>(
         screen.show_profile(&profile.name, &profile.url);
         log::using_profile(&profile.name, &profile.url);
         if let [only] = &listeners[..]
-            && let Some(tcp) = only.tcp.filter(|it| !it.udp && !has_port)
+            && let Some(tcp) = only.tcp.filter(|tcp| !tcp.udp && !has_port)
         {
             screen.show_hint(&format!("Connect    pico forward {} LOCAL_PORT", only.endpoint));
             if !tcp.private {
@@ -153,7 +153,7 @@ fn limit_tunnels_to_descriptors(settings: &mut Settings) -> Result<(), Refusal> 
     }
     // Linux becomes slow at finding a free ephemeral port once half of them are in use.
     let wanted = u64::try_from(endpoints.saturating_mul(settings.tunnels)).unwrap_or(u64::MAX);
-    let ports = process::ephemeral_ports().and_then(|it| u64::try_from(it.count()).ok());
+    let ports = process::ephemeral_ports().and_then(|range| u64::try_from(range.count()).ok());
     if let Some(ports) = ports.filter(|ports| wanted > ports / 2) {
         log::ephemeral_ports_low(endpoints, ports);
     }

@@ -50,7 +50,12 @@ fn for_completion(command: &Command) -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .allow_missing_positional(command.is_allow_missing_positional_set())
         .args(arguments)
-        .subcommands(command.get_subcommands().filter(|it| !it.is_hide_set()).map(for_completion))
+        .subcommands(
+            command
+                .get_subcommands()
+                .filter(|subcommand| !subcommand.is_hide_set())
+                .map(for_completion),
+        )
 }
 
 /// Returns the keywords in a value placeholder, such as `off` in `NUMBER|off`. Keywords are the

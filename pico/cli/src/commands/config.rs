@@ -162,7 +162,10 @@ mod tests {
             let matches =
                 Command::new(SHOW_COMMAND).args(kind.arguments()).get_matches_from([SHOW_COMMAND]);
             values.extend(
-                kind.load_settings(&matches, false).unwrap().into_iter().map(|it| it.value),
+                kind.load_settings(&matches, false)
+                    .unwrap()
+                    .into_iter()
+                    .map(|setting| setting.value),
             );
         }
         for released in [

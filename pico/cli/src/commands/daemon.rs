@@ -16,8 +16,9 @@ pub(super) fn status_file() -> Option<PathBuf> {
 /// or an SSH session would keep the endpoint offline for the whole default period. A server keeps
 /// the default, because its endpoints stay online while it waits.
 pub(super) fn grace_period(settings: &[Setting]) -> Option<Duration> {
-    let is_set = settings.iter().any(|it| it.key == "grace-period" && it.from != "default");
-    let is_server = settings.iter().any(|it| it.key == "drain-delay");
+    let is_set =
+        settings.iter().any(|setting| setting.key == "grace-period" && setting.from != "default");
+    let is_server = settings.iter().any(|setting| setting.key == "drain-delay");
     status_file().filter(|_| !is_set && !is_server).map(|_| AGENT_GRACE)
 }
 

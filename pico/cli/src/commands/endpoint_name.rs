@@ -91,7 +91,8 @@ pub(super) fn service_key(protocol: &str, addr: &str) -> String {
         return format!("{protocol} {}", path.display());
     }
     let Ok((service, _)) = parse_service(addr) else { return format!("{protocol} {addr}") };
-    if let Some(path) = unix_socket_path(&service.host).and_then(|it| std::path::absolute(it).ok())
+    if let Some(path) =
+        unix_socket_path(&service.host).and_then(|path| std::path::absolute(path).ok())
     {
         return format!("{protocol} {}", path.display());
     }

@@ -39,7 +39,8 @@ impl ExposedService {
             config::parse_udp_listener(endpoint, addr).map(Self::Udp)
         } else if Folder::is_path(addr) {
             // With nothing else to serve, a missing folder is most likely a typing error.
-            let folder = Folder::parse(addr).and_then(|it| it.check_readable().map(|()| it));
+            let folder =
+                Folder::parse(addr).and_then(|folder| folder.check_readable().map(|()| folder));
             let folder = folder.map_err(|why| Refusal(format!("SERVICE: {why}")))?;
             Ok(Self::Folder(Agent::in_process_listener(endpoint)?, folder))
         } else {
@@ -189,7 +190,7 @@ fn apply_access_flags(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Re
 
 /// Explains a `flag` that `command` lacks because it belongs to the other protocol.
 pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'static str> {
-    let has = |name: &str| command.get_arguments().any(|it| it.get_id() == name);
+    let has = |name: &str| command.get_arguments().any(|argument| argument.get_id() == name);
     match flag.strip_prefix("--")? {
         ALLOW_ARG | BASIC_AUTH_ARG | PRIVATE_ARG if command.get_name() == UDP => {
             Some("UDP clients cannot present credentials; use --service.access.networks")

@@ -15,7 +15,9 @@ pub(super) fn group_commands(pico: Command) -> Command {
     let grouped = || GROUPS.iter().flat_map(|(_, rows)| *rows).flat_map(|(names, _)| *names);
     let others: Vec<_> = pico
         .get_subcommands()
-        .filter(|it| !it.is_hide_set() && !grouped().any(|name| *name == it.get_name()))
+        .filter(|command| {
+            !command.is_hide_set() && !grouped().any(|name| *name == command.get_name())
+        })
         .filter(|command| !UNLISTED.contains(&command.get_name()))
         .collect();
     if !others.is_empty() {

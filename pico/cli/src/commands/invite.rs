@@ -60,8 +60,8 @@ pub(super) fn command() -> Command {
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let text = |name| matches.get_one::<String>(name).map(String::as_str);
     let node = LocalNode::from_config_flag(matches)?
-        .map_or_else(LocalNode::discover, |it| Ok(Some(it)))?;
-    let node = node.map_or_else(LocalNode::of_service, |it| Ok(Some(it)))?;
+        .map_or_else(LocalNode::discover, |node| Ok(Some(node)))?;
+    let node = node.map_or_else(LocalNode::of_service, |node| Ok(Some(node)))?;
     let node = node.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?;
     let unset = |key: &str, fix: &str| {
         Refusal(format!("{} does not set {key}; {fix}", node.config_path.display()))
@@ -98,7 +98,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let origin = match create_credential::<P>(&node, name, matches) {
         Ok((id, token, ports)) => {
             invite.profile.token = Some(token);
-            let ports = ports.map(|it| format!(", who has the public ports {}", log::escape(&it)));
+            let ports =
+                ports.map(|ports| format!(", who has the public ports {}", log::escape(&ports)));
             format!("created the credential {id} of the tenant {name}{}", ports.unwrap_or_default())
         }
         // A signed token would grant the names that the node has just refused.
@@ -172,7 +173,7 @@ fn create_credential<P: Platform>(
         None
     };
     let (tenant, is_new) = ensure_tenant(session, name, &with_adopt(json!({}), matches))?;
-    let is_takeover = |it: &(&serde_json::Value, &str)| it.0 == "plain_name_taken";
+    let is_takeover = |warning: &(&serde_json::Value, &str)| warning.0 == "plain_name_taken";
     let codes = tenant["warning_codes"].as_array().into_iter().flatten();
     codes.zip(warnings(&tenant)).filter(is_takeover).for_each(|(_, text)| warn(text));
     if !is_new {
@@ -203,7 +204,10 @@ fn reserve_ports(session: &mut Session, name: &str) -> Option<String> {
     let tenant =
         tenant.inspect_err(|why| warn(&format!("{name} has no public ports: {why}"))).ok()?;
     let codes = tenant["warning_codes"].as_array().into_iter().flatten();
-    codes.zip(warnings(&tenant)).filter(|it| it.0 == "ports_exhausted").for_each(|it| warn(it.1));
+    codes
+        .zip(warnings(&tenant))
+        .filter(|warning| warning.0 == "ports_exhausted")
+        .for_each(|warning| warn(warning.1));
     tenant["port_ranges"].as_str().map(String::from)
 }
 

@@ -146,7 +146,7 @@ mod tests {
         let line = invite.encode().unwrap();
         assert!(line.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()));
         let wrap = |between: &str| {
-            let lines = line.as_bytes().chunks(70).map(|it| str::from_utf8(it).unwrap());
+            let lines = line.as_bytes().chunks(70).map(|chunk| str::from_utf8(chunk).unwrap());
             lines.collect::<Vec<_>>().join(between)
         };
         for text in [

@@ -59,7 +59,7 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     let invite = read_invite(matches).map_err(Refusal)?;
     let profile = &invite.profile;
     // Only the server knows whether a credential was extended.
-    let credential = profile.token.as_deref().filter(|it| is_credential(it.as_bytes()));
+    let credential = profile.token.as_deref().filter(|token| is_credential(token.as_bytes()));
     if let Some(at) =
         token_expiry(profile).filter(|at| *at <= Clock::unix_now() && credential.is_none())
     {
@@ -155,7 +155,9 @@ pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
 /// Runs `pico profile`.
 pub(super) fn run_profile(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::for_current_user().map_err(Refusal)?;
-    let text = match matches.subcommand_matches("use").and_then(|it| it.get_one::<String>(NAME_ARG))
+    let text = match matches
+        .subcommand_matches("use")
+        .and_then(|matches| matches.get_one::<String>(NAME_ARG))
     {
         Some(name) => {
             let url = profiles.load(name).map_err(Refusal)?.url;
@@ -241,10 +243,10 @@ pub(super) fn describe_token(profile: &Profile) -> String {
         return "no token".into();
     }
     let patterns = allowed_patterns(profile.token.as_deref());
-    let is_stored = profile.token.as_ref().is_some_and(|it| is_credential(it.as_bytes()));
+    let is_stored = profile.token.as_ref().is_some_and(|token| is_credential(token.as_bytes()));
     let names = patterns.iter().map(pico_core::auth::EndpointPattern::as_str);
     let names: Vec<_> =
-        names.map(|it| if is_stored && it == "*" { "plain names" } else { it }).collect();
+        names.map(|name| if is_stored && name == "*" { "plain names" } else { name }).collect();
     let names = if names.is_empty() { String::new() } else { format!(" for {}", names.join(", ")) };
     let caveat = profile.token.as_deref().map_or("", token::expiry_caveat);
     match token_expiry(profile).and_then(|at| Some((at <= Clock::unix_now(), Clock::utc(at)?))) {

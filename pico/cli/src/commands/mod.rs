@@ -126,7 +126,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("token", matches)) => token::run::<P>(matches),
         Some(("revoke", matches)) => revoke::run::<P>(matches),
         Some(("disconnect", matches)) => revoke::disconnect::<P>(matches),
-        Some((name, matches)) if manage::commands().any(|it| it.get_name() == name) => {
+        Some((name, matches)) if manage::commands().any(|command| command.get_name() == name) => {
             manage::run::<P>(name, matches)
         }
         Some(("completions", matches)) => Ok(completions::run(matches, &command(P::NAME))?),

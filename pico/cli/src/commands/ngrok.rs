@@ -42,8 +42,9 @@ pub(super) fn explain_unsupported(
             return Some(format!("expected a command; did you mean pico http {service}?"));
         }
         let typed = [path, &[name.as_str()]].concat().join(" ");
-        let (_, advice) =
-            UNSUPPORTED_COMMANDS.iter().find(|(own, _)| own.split('|').any(|it| it == typed))?;
+        let (_, advice) = UNSUPPORTED_COMMANDS
+            .iter()
+            .find(|(own, _)| own.split('|').any(|name| name == typed))?;
         return Some(format!("unknown command {typed}; {advice}"));
     }
     let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
@@ -51,7 +52,9 @@ pub(super) fn explain_unsupported(
         return None;
     }
     let Some(name) = flag.strip_prefix("--") else {
-        if flag.parse::<u16>().is_ok() && std::env::args_os().any(|it| it == "--public-port") {
+        if flag.parse::<u16>().is_ok()
+            && std::env::args_os().any(|argument| argument == "--public-port")
+        {
             return Some(
                 "expected one SERVICE; to choose the port, write --public-port=NUMBER".into(),
             );
@@ -115,10 +118,10 @@ fn public_url_advice(flag: &str) -> String {
 /// Converts a `file://` URL to a path (RFC 8089). Returns any other address unchanged.
 fn file_url_to_path(address: &str) -> Result<String, String> {
     let Some(path) = address.strip_prefix("file://") else { return Ok(address.into()) };
-    let path = path.strip_prefix("localhost").filter(|it| it.starts_with('/')).unwrap_or(path);
+    let path = path.strip_prefix("localhost").filter(|rest| rest.starts_with('/')).unwrap_or(path);
     // On Windows, a drive letter follows the slash, as in `file:///C:/site`.
     let drive = path.strip_prefix('/').unwrap_or(path);
-    let drive = Some(drive).filter(|it| cfg!(windows) && it.get(1..2) == Some(":"));
+    let drive = Some(drive).filter(|drive| cfg!(windows) && drive.get(1..2) == Some(":"));
     if drive.is_none() && !["/", "./", "../"].iter().any(|start| path.starts_with(start)) {
         return Err("expected an absolute path after file://, or a folder such as ./public".into());
     }

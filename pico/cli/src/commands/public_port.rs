@@ -106,10 +106,10 @@ fn request_ports(
 ) {
     let mut failures = 0;
     loop {
-        for request in requests.iter_mut().filter(|it| !it.is_granted) {
+        for request in requests.iter_mut().filter(|request| !request.is_granted) {
             request.record(api.create(&request.port));
         }
-        let is_done = requests.iter().all(|it| it.is_granted);
+        let is_done = requests.iter().all(|request| request.is_granted);
         let delay = if is_done { Duration::MAX } else { RETRY_BACKOFF.delay(failures) };
         match updates.recv_timeout(delay) {
             Ok((token, ports)) => {
@@ -136,7 +136,9 @@ impl Request {
     /// Records the result of an attempt, and prints an error unless it repeats the last one.
     fn record(&mut self, result: io::Result<()>) {
         self.is_granted = result.is_ok();
-        if let Some(error) = result.err().map(|it| it.to_string()).filter(|it| *it != self.error) {
+        if let Some(error) =
+            result.err().map(|error| error.to_string()).filter(|error| *error != self.error)
+        {
             let endpoint = &self.port.endpoint;
             warn(&format!("{FLAG} of {endpoint}: {error}; retrying in the background"));
             self.error = error;
@@ -165,7 +167,7 @@ impl Api {
             // requests, so the refusal counts only if it is repeated.
             Some("forbidden") => {
                 self.session().and_then(|mut session| session.get("/whoami")).is_ok()
-                    && self.create(port).is_err_and(|it| error_code(&it) == Some("forbidden"))
+                    && self.create(port).is_err_and(|error| error_code(&error) == Some("forbidden"))
             }
             Some(_) => false,
             None => error.kind() == io::ErrorKind::Unsupported,

@@ -137,7 +137,11 @@ impl<'a> Target<'a> {
                  token, or pico token show to see its claims"
             )));
         }
-        invited.unwrap_or_else(|| vec![text]).iter().map(|it| Self::of_token(it, issuer)).collect()
+        invited
+            .unwrap_or_else(|| vec![text])
+            .iter()
+            .map(|token| Self::of_token(token, issuer))
+            .collect()
     }
 
     fn of_token(text: &str, issuer: Option<&String>) -> Result<Self, Refusal> {
@@ -174,7 +178,7 @@ impl<'a> Target<'a> {
     fn seconds_remaining(&self) -> Option<u64> {
         // A credential need not expire, and can be extended.
         let claims = self.claims.as_ref()?;
-        let is_signed = claims.get("iss").is_none_or(|it| it != "pico-credential");
+        let is_signed = claims.get("iss").is_none_or(|issuer| issuer != "pico-credential");
         let expires = auth::numeric_date(claims, "exp").filter(|_| is_signed).unwrap_or(u64::MAX);
         let expires = expires.saturating_add(CLOCK_SKEW);
         Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
@@ -183,7 +187,7 @@ impl<'a> Target<'a> {
     /// Returns whether the name is that of a tenant, which proves on any node that it is no typo.
     fn is_tenant(&self, session: &mut Session) -> bool {
         let path = format!("/tenants/{}", percent_encode(&self.name));
-        self.kind == "subject" && get_if_exists(session, &path).is_ok_and(|it| it.is_some())
+        self.kind == "subject" && get_if_exists(session, &path).is_ok_and(|found| found.is_some())
     }
 
     /// Returns the warning for a name that matches no tunnel, with what the user may have meant.
@@ -251,7 +255,7 @@ fn looks_like_invite_fragment(name: &str) -> bool {
 /// as an ID would succeed and leave the token valid.
 fn token_file(argument: &str) -> Option<&Path> {
     let path = Path::new(if argument == "-" { "/dev/stdin" } else { argument });
-    let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
     let is_file = argument == "-"
         || path.exists()
         || ["./", "../", "~/", ".\\", "..\\"].iter().any(|start| argument.starts_with(start))

@@ -10,7 +10,7 @@ use std::path::Path;
 /// as on Debian, the editor nano. Some systems do not even search `/usr/local/bin`.
 pub(super) fn pico_as_root() -> String {
     let Ok(program) = env::current_exe() else { return format!("{}pico", prefix()) };
-    let is_own = |path: &str| Path::new(path).canonicalize().ok().map(|it| it == program);
+    let is_own = |path: &str| Path::new(path).canonicalize().ok().map(|path| path == program);
     let is_found =
         is_own("/usr/bin/pico") == Some(true) && is_own("/usr/local/bin/pico") != Some(false);
     format!(

@@ -148,21 +148,24 @@ impl<'a> DecodedBody<'a> {
                 part_json(&mask.mask_text(&name), value.len(), &mask.mask_form_field(&name, &value))
             })),
             Format::Multipart { boundary } => {
-                Box::new(parts::multipart_sections(bytes, boundary).map(|it| {
-                    let content = self.masked_section(&it, mask);
-                    let mut value =
-                        part_json(it.name.unwrap_or_default(), it.content_range.len(), &content);
-                    value["filename"] = it.filename.map(to_string_lossy).into();
-                    value["content_type"] = it.content_type.map(to_string_lossy).into();
+                Box::new(parts::multipart_sections(bytes, boundary).map(|section| {
+                    let content = self.masked_section(&section, mask);
+                    let mut value = part_json(
+                        section.name.unwrap_or_default(),
+                        section.content_range.len(),
+                        &content,
+                    );
+                    value["filename"] = section.filename.map(to_string_lossy).into();
+                    value["content_type"] = section.content_type.map(to_string_lossy).into();
                     value
                 }))
             }
-            Format::Grpc { encoding } => {
-                Box::new(parts::grpc_messages(bytes, encoding).map(|it| message_json(&it, mask)))
-            }
-            Format::WebSocket => {
-                Box::new(parts::websocket_messages(bytes).map(|it| message_json(&it, mask)))
-            }
+            Format::Grpc { encoding } => Box::new(
+                parts::grpc_messages(bytes, encoding).map(|message| message_json(&message, mask)),
+            ),
+            Format::WebSocket => Box::new(
+                parts::websocket_messages(bytes).map(|message| message_json(&message, mask)),
+            ),
         };
         let mut shown = Vec::new();
         for part in parts {
@@ -182,8 +185,8 @@ impl<'a> Format<'a> {
         let header = fields.get("content-type").unwrap_or_default();
         let kind = header.split(|byte| *byte == b';').next().unwrap_or_default();
         let kind = kind.trim_ascii().to_ascii_lowercase();
-        let boundary =
-            parts::header_parameter(header, "boundary").filter(|it| (1..=200).contains(&it.len()));
+        let boundary = parts::header_parameter(header, "boundary")
+            .filter(|boundary| (1..=200).contains(&boundary.len()));
         if let Some(boundary) = boundary.filter(|_| kind.starts_with(b"multipart/"))
             && parts::multipart_sections(bytes, boundary).next().is_some()
         {
@@ -218,7 +221,8 @@ impl<'a> Format<'a> {
 /// Removes the content encodings, last first. The result is borrowed if nothing was decompressed.
 fn decode<'a>(bytes: &'a [u8], fields: &Fields) -> (Cow<'a, [u8]>, Option<decompress::Error>) {
     let encodings = fields.all("content-encoding").flat_map(elements);
-    let encodings: Vec<_> = encodings.filter(|it| !it.eq_ignore_ascii_case(b"identity")).collect();
+    let encodings: Vec<_> =
+        encodings.filter(|encoding| !encoding.eq_ignore_ascii_case(b"identity")).collect();
     let (mut bytes, mut first_error) = (Cow::Borrowed(bytes), None);
     if encodings.len() > ENCODINGS_MAX {
         return (bytes, Some(decompress::Error::Unsupported));

@@ -109,7 +109,7 @@ fn request_options_and_url(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<Cu
     }
     // The client chooses `Host`, so that header must not determine where the command connects.
     let origin = entry.start.origin.as_ref().or(entry.start.public_url.as_ref());
-    let url = [origin.map_or("", |it| it.trim_end_matches('/')).as_bytes(), path].concat();
+    let url = [origin.map_or("", |origin| origin.trim_end_matches('/')).as_bytes(), path].concat();
     let flags = [
         ("--globoff", url.iter().any(|byte| b"[]{}".contains(byte))),
         ("--path-as-is", path.windows(2).any(|pair| pair == b"/.")),

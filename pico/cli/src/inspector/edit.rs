@@ -71,7 +71,9 @@ fn edited_method(text: &str) -> Result<Method, Error> {
 
 /// Accepts only a path, because a service that is a proxy would follow an absolute URL.
 fn edited_target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
-    let is_valid = |it: &Vec<u8>| it.starts_with(b"/") && valid_target(it) && !it.contains(&b'#');
+    let is_valid = |target: &Vec<u8>| {
+        target.starts_with(b"/") && valid_target(target) && !target.contains(&b'#')
+    };
     mask.unmask(text.as_bytes(), HEAD_MAX).filter(is_valid).ok_or_else(|| {
         Error::bad_request(
             "target: expected a path that starts with /; percent-encode spaces, # and non-ASCII \
@@ -106,7 +108,8 @@ fn edited_body(edits: &Edits, mask: &Mask, limit: usize) -> Result<Option<Vec<u8
         (Some(text), None) => mask.unmask(text.as_bytes(), limit),
         (None, Some(text)) => {
             let wrong = |why| Error::bad_request(format!("body_base64: {why}"));
-            Some(BASE64.decode(text.as_bytes()).map_err(wrong)?).filter(|it| it.len() <= limit)
+            Some(BASE64.decode(text.as_bytes()).map_err(wrong)?)
+                .filter(|bytes| bytes.len() <= limit)
         }
     };
     body.map(Some).ok_or_else(|| Error::bad_request("the body exceeds inspector.limit.body"))

@@ -78,8 +78,10 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
         let message = if needs_login { "login required".into() } else { reason.to_string() };
         Some(json!({ "code": reason.codes().code, "message": message, "detail": end.detail }))
     });
-    let last_fields = [progress.response.trailers.as_ref(), entry.response().map(|it| &it.fields)];
-    let grpc_status = last_fields.into_iter().flatten().find_map(|it| it.get("grpc-status"));
+    let last_fields =
+        [progress.response.trailers.as_ref(), entry.response().map(|head| &head.fields)];
+    let grpc_status =
+        last_fields.into_iter().flatten().find_map(|fields| fields.get("grpc-status"));
     json!({
         "id": entry.id,
         "version": entry.version,

@@ -54,9 +54,9 @@ impl BoundInspector {
         let loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         // A service may start later than its agent, so leave its port free.
         let is_unused = |port: &u16| {
-            let mut routes = listeners.iter().flat_map(|it| &it.routes);
-            !listeners.iter().any(|it| it.service.port == *port)
-                && !routes.any(|it| it.backend.service.port == *port)
+            let mut routes = listeners.iter().flat_map(|listener| &listener.routes);
+            !listeners.iter().any(|listener| listener.service.port == *port)
+                && !routes.any(|route| route.backend.service.port == *port)
                 && !exposed_ports::is_exposed(*port)
         };
         let usual = DEFAULT_INSPECTOR_PORTS.filter(|_| settings.port.is_none()).filter(is_unused);

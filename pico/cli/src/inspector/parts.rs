@@ -60,7 +60,7 @@ pub(super) fn header_parameter<'a>(header: &'a [u8], wanted: &str) -> Option<&'a
         let (name, value) = parameter.trim_ascii().split_at_checked(wanted.len())?;
         let value =
             value.strip_prefix(b"=").filter(|_| name.eq_ignore_ascii_case(wanted.as_bytes()))?;
-        Some(value.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(value))
+        Some(value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(value))
     })
 }
 

@@ -17,7 +17,7 @@ impl AuthPort {
         let (policy, mut known) = (self.policy.get(), KeyDigestCache::new());
         let keys = policy.cluster_keys.as_ref().map(|(keys, _)| keys.digest());
         let rules: BTreeSet<_> =
-            policy.rules.iter().map(|it| rule_digest(it, &mut known)).collect();
+            policy.rules.iter().map(|rule| rule_digest(rule, &mut known)).collect();
         let rules = self.files.rules.as_ref().map(|_| digest(&json!(rules)));
         [("keys", keys), ("rules", rules)].map(|(what, digest)| {
             ToControlPlane::ConfigDigest(format!("{}.auth.{what}-file", self.name), digest)
@@ -38,7 +38,8 @@ fn rule_digest(rule: &Rule, known: &mut KeyDigestCache) -> String {
         }
     };
     let audience: BTreeSet<_> = audience.iter().collect();
-    let algorithms: BTreeSet<_> = algorithms.iter().map(|it| json!(it).to_string()).collect();
+    let algorithms: BTreeSet<_> =
+        algorithms.iter().map(|algorithm| json!(algorithm).to_string()).collect();
     let claims: BTreeSet<_> = claims.iter().map(|(claim, value)| (claim.name(), value)).collect();
     let endpoints: BTreeSet<_> = endpoints.iter().map(ToString::to_string).collect();
     digest(&json!([issuer, audience, keys, algorithms, claims, endpoints, *role == Role::Reader]))

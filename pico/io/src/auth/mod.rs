@@ -169,7 +169,8 @@ impl AuthPort {
     /// Returns the configuration key of each invalid file, including key files that the rules refer
     /// to.
     fn invalid_files(&self) -> impl Iterator<Item = String> {
-        let sources = self.policy.get().sources.iter().filter(|it| it.is_unusable()).count();
+        let sources =
+            self.policy.get().sources.iter().filter(|source| source.is_unusable()).count();
         let count = sources + usize::from(self.policy.is_unusable());
         std::iter::repeat_n(format!("{}.auth", self.name), count)
     }

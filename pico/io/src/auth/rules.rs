@@ -97,7 +97,8 @@ pub(super) fn parse(
         {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
-        let scope = value.scope.as_ref().map(|it| (it.referenced.line(), it.value.as_deref()));
+        let scope =
+            value.scope.as_ref().map(|scope| (scope.referenced.line(), scope.value.as_deref()));
         let role = match (endpoints == EndpointsRequirement::Required, scope) {
             (true, None) => Ok(Role::User),
             (true, Some((at, _))) => Err((at, "applies only to the admin port; remove the key")),
@@ -204,9 +205,9 @@ impl RawRule {
                     .map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
             })
         });
-        let endpoints = self
-            .endpoints
-            .map(|given| parse_each("endpoints", given, flaws, |it| Template::parse(&clean(it))));
+        let endpoints = self.endpoints.map(|given| {
+            parse_each("endpoints", given, flaws, |text| Template::parse(&clean(text)))
+        });
         Some(Rule {
             name: self.name.unwrap_or_else(|| self.issuer.clone()),
             issuer: self.issuer,

@@ -47,8 +47,8 @@ pub fn signing_key_index(keys: &[Key], token: &str) -> Option<usize> {
 /// Returns the scope of a credential, according to its unverified claims.
 pub fn credential_scope(claims: &Claims) -> &'static str {
     let scopes = [(ADMIN, "manage"), (ADMIN_READ, "read")];
-    let found = scopes.into_iter().find(|it| policy::has_audience(claims, &audience(it.0)));
-    found.map_or("connect", |it| it.1)
+    let found = scopes.into_iter().find(|scope| policy::has_audience(claims, &audience(scope.0)));
+    found.map_or("connect", |scope| scope.1)
 }
 
 /// Returns the suffix for a message about the expiry that `token` states.

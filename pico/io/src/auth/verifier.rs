@@ -239,7 +239,7 @@ fn token_for(port: Port, presented: &[u8]) -> Token {
         }
         let tag = if port == Port::Admin { invite::ADMIN_TOKEN_TAG } else { invite::TOKEN_TAG };
         let credential =
-            || fields.text(invite::TOKEN_TAG).filter(|it| is_credential(it.as_bytes()));
+            || fields.text(invite::TOKEN_TAG).filter(|token| is_credential(token.as_bytes()));
         Some(Token::new(fields.text(tag).or_else(credential)?.as_bytes()))
     };
     from_invite().unwrap_or_else(|| Token::new(presented))

@@ -28,11 +28,12 @@ fn parse(text: &str) -> Result<NetworkSet, String> {
         // A lone carriage return ends a comment too.
         let entries = line.split('\r').filter_map(|part| part.split(['#', ';']).next());
         for item in
-            entries.flat_map(|entry| entry.split([',', ' ', '\t'])).filter(|it| !it.is_empty())
+            entries.flat_map(|entry| entry.split([',', ' ', '\t'])).filter(|item| !item.is_empty())
         {
             // Published lists often have host bits set. The whole network is the safer reading.
-            let whole =
-                item.parse().map_or_else(|_| item.into(), |it: IpNet| it.trunc().to_string());
+            let whole = item
+                .parse()
+                .map_or_else(|_| item.into(), |network: IpNet| network.trunc().to_string());
             let invalid = |_| format!("line {number}: {}", describe_invalid_entry(item));
             networks.push(parse_network(&whole).map_err(invalid)?);
         }
@@ -67,7 +68,7 @@ mod tests {
     #[test]
     fn published_lists_are_read_with_their_comments() {
         let set = |all: &[&str]| {
-            NetworkSet::new(all.iter().map(|it| parse_network(it).unwrap()).collect())
+            NetworkSet::new(all.iter().map(|text| parse_network(text).unwrap()).collect())
         };
         let text =
             "# a list\r\n1.10.16.0/20 ; SBL1\r\n\r\n192.0.2.7\t# host\n10.1.2.3/8, fd00::/8\n";

@@ -335,7 +335,7 @@ fn parse(
             index.push(&rule.endpoint);
             patterns.push(rule.endpoint.clone());
         }
-        parsed.users_files.extend(users.map(|it| (parsed.rules.len(), it)));
+        parsed.users_files.extend(users.map(|file| (parsed.rules.len(), file)));
         if let Some(given) = denylist {
             if given.value.is_empty() {
                 flaws.add(line, format!("{DENY_FILE}: expected at least one file"));
@@ -366,7 +366,7 @@ impl RawRule {
             parse_each("endpoint", flaws.ok_or_record(line, given)?, flaws, parse).pop()?;
         // No host name selects an ID that ends with a dot, so the dot is from a sentence or from DNS.
         let meant = written.as_str().strip_suffix('.').filter(|_| written.is_single());
-        let Some(meant) = meant.and_then(|it| EndpointPattern::parse(it).ok()) else {
+        let Some(meant) = meant.and_then(|text| EndpointPattern::parse(text).ok()) else {
             return Some(written);
         };
         let name = meant.as_str();
@@ -415,15 +415,16 @@ impl RawRule {
                         .for_each(|message| flaws.warn(line, message));
                 }
                 ("access", _) => {
-                    keys.access = parse_each(&name, given, flaws, |it| {
-                        parse_or_suggest(it, &AccessMode::ALL)
+                    keys.access = parse_each(&name, given, flaws, |text| {
+                        parse_or_suggest(text, &AccessMode::ALL)
                     })
                     .pop();
                 }
                 (USERS_FILE, _) => {
-                    users =
-                        parse_each(&name, given, flaws, |it| Ok(UsersPath::new(file, it, line)))
-                            .pop();
+                    users = parse_each(&name, given, flaws, |text| {
+                        Ok(UsersPath::new(file, text, line))
+                    })
+                    .pop();
                 }
                 _ => flaws.add(line, unknown_key_error(&name, rule_keys())),
             }
@@ -437,7 +438,7 @@ impl RawRule {
                 let key = if key == "users" { USERS_FILE } else { key };
                 // A key is missing only because of the value of `access`.
                 flaws.add(
-                    lines.get(key).or(lines.get("access")).map_or(1, |it| *it),
+                    lines.get(key).or(lines.get("access")).map_or(1, |line| *line),
                     format!("{key}: {message}"),
                 );
             },

@@ -305,7 +305,8 @@ mod tests {
         for key in
             keys.iter().filter(|key| key.value_syntax.contains('|') || key.value_syntax == "LEVEL")
         {
-            for word in sample_values(key.placeholder()).into_iter().filter(|it| *it != "HOST") {
+            for word in sample_values(key.placeholder()).into_iter().filter(|word| *word != "HOST")
+            {
                 let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
                     let mut settings = S::default();
                     assert_eq!(key.set(&mut settings, &text), Ok(()), "{}", key.name);

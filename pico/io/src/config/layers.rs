@@ -431,7 +431,7 @@ impl<S> Keys<S> {
     pub(super) fn hash_values(&self, layers: &Layers) -> BTreeMap<&'static str, u64> {
         let hash = |key: &Key<S>| {
             let given = layers.assignments.get(key.name);
-            let value = given.map_or_else(|| key.default.into(), |it| it.values.join("\n"));
+            let value = given.map_or_else(|| key.default.into(), |given| given.values.join("\n"));
             BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
         };
         self.iter().map(|key| (key.name, hash(key))).collect()

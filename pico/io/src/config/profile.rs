@@ -101,12 +101,13 @@ impl Profile {
 impl Profiles {
     /// Locates the profiles in the user's configuration directory, which may not exist yet.
     pub fn for_current_user() -> Result<Self, String> {
-        let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let variable =
+            |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let base = variable(if cfg!(windows) { "APPDATA" } else { "XDG_CONFIG_HOME" });
         let base = base.or_else(|| Some(variable("HOME")?.join(".config")));
         // A relative path would select other profiles in each working directory.
         let base = base.filter(|base| base.is_absolute()).map(|base| base.join("pico"));
-        let directory = variable("PICO_CONFIG_DIR").or(base).map(|it| it.join("profiles"));
+        let directory = variable("PICO_CONFIG_DIR").or(base).map(|base| base.join("profiles"));
         let unknown = "cannot find the configuration directory; set HOME or PICO_CONFIG_DIR";
         Ok(Self { directory: directory.ok_or(unknown)? })
     }
@@ -282,7 +283,7 @@ fn given_invite(prefix: &str, layers: &Layers) -> Option<(String, invite::Fields
             .get(&*format!("{prefix}{key}"))?
             .values
             .last()
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
     };
     let (key, text) = if let Some(text) = given("token") {
         ("token", text.clone())

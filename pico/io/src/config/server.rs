@@ -184,7 +184,7 @@ impl Server {
         let has_dns = self.acme.as_ref().is_some_and(|acme| acme.dns_address.is_some());
         let dns = u64::try_from(DNS_CONNECTIONS_MAX).ok().filter(|_| has_dns).unwrap_or(0);
         // A public port needs up to three descriptors, but a range is rarely used up.
-        let ports = self.options.public_ports.as_ref().map_or(0, |it| it.numbers.len());
+        let ports = self.options.public_ports.as_ref().map_or(0, |range| range.numbers.len());
         let ports = u64::try_from(3 * ports).unwrap_or(u64::MAX).min(descriptors / 4);
         let share =
             descriptors.saturating_sub(RESERVED_FDS + dns + ports) / u64::from(self.workers.max(1));

@@ -233,8 +233,8 @@ mod tests {
             for wrong in ["  #eve:e", "#eve:e", &format!("dan:{hash}"), &format!("dan:{hash} ")] {
                 assert!(!admits(&users, wrong), "{wrong}");
             }
-            assert!(matches!(login(&users, "dan:x"), Lookup::NeedsHashCheck(it)
-                    if &*it.hash.text == hash));
+            assert!(matches!(login(&users, "dan:x"), Lookup::NeedsHashCheck(check)
+                    if &*check.hash.text == hash));
         }
     }
 

@@ -119,7 +119,7 @@ impl<L> Mailboxes<L> {
     /// Dials the in-process service at `index` on behalf of the client at `peer`.
     pub(super) fn dial_in_process(&self, index: usize, peer: SocketAddr) -> DriverEnd {
         let dialers = self.in_process_dialers.read().unwrap_or_else(PoisonError::into_inner);
-        dialers.get(index).map_or_else(|| DriverEnd::refused(peer), |it| it.dial(peer))
+        dialers.get(index).map_or_else(|| DriverEnd::refused(peer), |dialer| dialer.dial(peer))
     }
 
     /// Passes an event to the sink, if there is one.

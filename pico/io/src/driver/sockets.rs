@@ -188,7 +188,9 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Keeps TCP retransmitting on tunnels during an outage.
     pub(super) fn limit_retransmit_backoff(&mut self, host: &impl Host) {
         self.retransmit_monitor.poll(self.now, |conn| {
-            self.connections.get_mut(conn).is_some_and(|it| it.check_retransmissions(self.now))
+            self.connections
+                .get_mut(conn)
+                .is_some_and(|connection| connection.check_retransmissions(self.now))
         });
         let set = |conn, timeout| {
             self.connections.get(conn).inspect(|connection| connection.set_user_timeout(timeout));
@@ -219,7 +221,10 @@ impl<P: Platform, L> Sockets<P, L> {
     fn report_disconnects(&mut self) {
         let mut lost = Vec::new();
         self.disconnect_monitor.poll(self.now, |conn, waited| {
-            let unread = self.connections.get_mut(conn).filter(|it| !it.channel.is_reading());
+            let unread = self
+                .connections
+                .get_mut(conn)
+                .filter(|connection| !connection.channel.is_reading());
             let Some(connection) = unread else { return false };
             let has_ended = connection.channel.has_peer_closed();
             if connection
@@ -286,7 +291,7 @@ impl<P: Platform, L> Sockets<P, L> {
     pub(super) fn change_public_port(&mut self, host: &impl Host<Letter = L>, change: PortChange) {
         let (address, endpoint) = (change.address, change.endpoint.clone());
         let result = if change.protocol == Protocol::Udp {
-            let flows = self.udp.ports.close(|it| it.port() == address.port());
+            let flows = self.udp.ports.close(|bound| bound.port() == address.port());
             self.drop_connections(flows);
             endpoint.map_or(Ok(()), |endpoint| {
                 let (socket, limits) = (PublicSocket::bind(address)?, change.flow_limits);
@@ -295,10 +300,14 @@ impl<P: Platform, L> Sockets<P, L> {
             })
         } else {
             self.public_ports.close(address.port());
-            endpoint.map_or(Ok(()), |it| self.public_ports.open(address, it, &self.ready))
+            endpoint
+                .map_or(Ok(()), |endpoint| self.public_ports.open(address, endpoint, &self.ready))
         };
-        let notice = Notice::PortChanged(Box::new(change), result.map_err(|it| it.to_string()));
-        host.notice(notice).into_iter().for_each(|it| self.scheduler.push_input(Input::Letter(it)));
+        let notice =
+            Notice::PortChanged(Box::new(change), result.map_err(|error| error.to_string()));
+        host.notice(notice)
+            .into_iter()
+            .for_each(|message| self.scheduler.push_input(Input::Letter(message)));
         self.scheduler.wake(Token::Mailbox);
     }
 
@@ -315,7 +324,10 @@ impl<P: Platform, L> Sockets<P, L> {
             }
             let flows = self.udp.ports.close(|_| true);
             self.drop_connections(flows);
-            self.public_ports.drain().into_iter().for_each(|it| self.add_public_connection(it));
+            self.public_ports
+                .drain()
+                .into_iter()
+                .for_each(|accepted| self.add_public_connection(accepted));
         }
         self.listeners.close_port(self.now, port, &mut self.scheduler);
     }
@@ -344,7 +356,7 @@ impl<P: Platform, L> Sockets<P, L> {
             self.add_connection(conn, Socket::UdpFlow(conn), Channel::for_udp_flow(port, peer));
             host.notice(notice)
                 .into_iter()
-                .for_each(|it| self.scheduler.push_input(Input::Letter(it)));
+                .for_each(|message| self.scheduler.push_input(Input::Letter(message)));
             self.scheduler.push_input(Input::Accepted { conn, port, peer });
         }
         stop
@@ -390,8 +402,10 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Notifies the state machine if an accepted connection has failed its TLS handshake.
     #[cold]
     fn notify_handshake_failure(&mut self, host: &impl Host<Letter = L>, conn: ConnId) {
-        let notice =
-            self.connections.get_mut(conn).and_then(|it| it.channel.handshake_failure_notice());
+        let notice = self
+            .connections
+            .get_mut(conn)
+            .and_then(|connection| connection.channel.handshake_failure_notice());
         if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
             self.scheduler.push_input(Input::Letter(message));
         }
@@ -401,10 +415,15 @@ impl<P: Platform, L> Sockets<P, L> {
     fn report_handshake_failure(&mut self, conn: ConnId, why: Option<HandshakeError>) {
         let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
         let timed_out = why == Some(HandshakeError::Late);
-        if let Some((it, suppressed)) =
+        if let Some((rejection, suppressed)) =
             self.handshakes.report_preface_rejection(self.now, channel, timed_out)
         {
-            log::connection_rejected(it.port, channel.peer(), (it.reason, it.hint), suppressed);
+            log::connection_rejected(
+                rejection.port,
+                channel.peer(),
+                (rejection.reason, rejection.hint),
+                suppressed,
+            );
             return;
         }
         let event = self.handshakes.report_failure(self.now, channel, why);

@@ -134,7 +134,9 @@ impl TokenRefresher {
             };
             self.is_retry = delay == Some(Duration::ZERO);
             let delay =
-                delay.map(|it| if self.is_retry { self.min_interval } else { it.max(BACKOFF_MIN) });
+                delay.map(
+                    |delay| if self.is_retry { self.min_interval } else { delay.max(BACKOFF_MIN) },
+                );
             self.next_renewal_at = delay.map(|delay| now + delay);
         }
         let token = result.map_err(|why| Error::new(ErrorKind::Token, &why))?;

@@ -281,13 +281,14 @@ impl<P: Platform> Worker<P> {
             self.jobs.values().for_each(|job| job.set_token(token));
         }
         let before = std::mem::replace(&mut self.token_error, result.clone().err());
-        if let Some(error) = self.token_error.clone().filter(|it| Some(it) != before.as_ref()) {
+        if let Some(error) = self.token_error.clone().filter(|error| Some(error) != before.as_ref())
+        {
             log::token_renewal_failed(&error);
             self.events.publish(None, Event::TokenFailed { error });
         }
-        for id in
-            self.matching_job_ids(|job| job.opening.as_ref().is_some_and(|it| it.awaits_token))
-        {
+        for id in self.matching_job_ids(|job| {
+            job.opening.as_ref().is_some_and(|opening| opening.awaits_token)
+        }) {
             let rejection = self.jobs.get(&id).and_then(|job| job.opening.as_ref()?.error.clone());
             match (result.clone(), rejection) {
                 // A captive portal also blocks the issuer of tokens.

@@ -46,7 +46,8 @@ pub fn select_response(fields: &Fields, is_get: bool, file: &Validators) -> Resp
     if is_cached {
         return ResponseSelection::NotModified;
     }
-    let is_current = |it| it == file.etag.as_bytes() || parse_date(it) == Some(file.modified);
+    let is_current =
+        |value| value == file.etag.as_bytes() || parse_date(value) == Some(file.modified);
     let range =
         single_header(fields, "range").filter(|_| is_get && fields.all("if-range").all(is_current));
     range.and_then(|range| select_range(range, file.len)).unwrap_or(ResponseSelection::Whole)

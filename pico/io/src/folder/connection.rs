@@ -55,7 +55,8 @@ fn parse(head: &[u8]) -> Result<Request, StatusCode> {
 }
 
 fn has_body(fields: &Fields) -> bool {
-    fields.get("transfer-encoding").is_some() || fields.all("content-length").any(|it| it != b"0")
+    fields.get("transfer-encoding").is_some()
+        || fields.all("content-length").any(|length| length != b"0")
 }
 
 fn write_head(writer: &mut impl Write, response: &Response, is_last: bool) -> io::Result<()> {

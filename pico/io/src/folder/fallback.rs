@@ -17,13 +17,16 @@ pub(super) fn is_app_page(target: &Target, fields: &Fields) -> bool {
         let ranges = fields.all("accept").flat_map(elements);
         ranges.filter_map(|range| range.split(|byte| *byte == b';').next()).map(<[u8]>::trim_ascii)
     };
-    if types().any(|it| it.eq_ignore_ascii_case(b"text/html")) {
-        let is_asset =
-            |it: &str| ASSET_EXTENSIONS.split(' ').any(|known| it.eq_ignore_ascii_case(known));
+    if types().any(|media_type| media_type.eq_ignore_ascii_case(b"text/html")) {
+        let is_asset = |extension: &str| {
+            ASSET_EXTENSIONS.split(' ').any(|known| extension.eq_ignore_ascii_case(known))
+        };
         return !extension.is_some_and(is_asset);
     }
     // Link previews and curl accept any type. So does `fetch`, which has fetch metadata.
-    extension.is_none() && types().all(|it| it == b"*/*") && fields.get("sec-fetch-dest").is_none()
+    extension.is_none()
+        && types().all(|media_type| media_type == b"*/*")
+        && fields.get("sec-fetch-dest").is_none()
 }
 
 /// The request headers on which [`is_app_page`] depends.

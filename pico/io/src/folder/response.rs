@@ -133,8 +133,8 @@ fn respond_missing(
     }
     let index =
         root.find_file(&[], INDEX_PAGE).filter(|_| fallback::is_app_page(target, &request.fields));
-    let response =
-        index.map_or_else(|| not_found(root), |it| serve_file(request, root, &it, INDEX_PAGE))?;
+    let response = index
+        .map_or_else(|| not_found(root), |file| serve_file(request, root, &file, INDEX_PAGE))?;
     Ok(response.with_header("vary", fallback::VARY))
 }
 

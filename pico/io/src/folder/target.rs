@@ -49,7 +49,7 @@ impl Target {
         let path = self
             .segments
             .iter()
-            .fold(String::from("/"), |path, it| path + &percent_encode(it) + "/");
+            .fold(String::from("/"), |path, segment| path + &percent_encode(segment) + "/");
         path + &self.query
     }
 }

@@ -194,7 +194,9 @@ pub fn agent_event(event: &Event) {
         if access.standby {
             let hint = "a protected agent, or another machine, serves the endpoint";
             warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "listener on standby");
-        } else if access.shared && access.restrictions.iter().any(|it| it.is_credential()) {
+        } else if access.shared
+            && access.restrictions.iter().any(|restriction| restriction.is_credential())
+        {
             let hint = "another agent serves the endpoint; make sure that it is also protected";
             warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "endpoint shared");
         }

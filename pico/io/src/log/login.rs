@@ -112,7 +112,12 @@ fn explain_denial(user: &Identity) -> String {
             "no usable groups arrived (see login.scopes, login.groups-claim)",
         ),
     ];
-    causes.iter().filter(|it| it.0).map(|it| it.1).collect::<Vec<_>>().join("; ")
+    causes
+        .iter()
+        .filter(|cause| cause.0)
+        .map(|condition| condition.1)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// Lists names, up to a length that suits a log line.

@@ -33,7 +33,8 @@ pub(super) fn check_id_token<'a>(
     if (is_shared || claims.contains_key("azp")) && string_claim(claims, "azp") != Some(client_id) {
         return Err("its authorized party (azp) is not login.client-id");
     }
-    if !string_claim(claims, "nonce").is_some_and(|it| it.as_bytes().ct_eq(nonce.as_bytes()).into())
+    if !string_claim(claims, "nonce")
+        .is_some_and(|claim| claim.as_bytes().ct_eq(nonce.as_bytes()).into())
     {
         return Err("its nonce does not belong to this login");
     }
@@ -74,7 +75,7 @@ pub fn verified_email<'a>(issuer: &str, claims: &'a Claims) -> Option<&'a str> {
         || string_claim(claims, "hd").is_some()
         || ["@gmail.com", "@googlemail.com"]
             .iter()
-            .any(|it| email.to_ascii_lowercase().ends_with(it));
+            .any(|domain| email.to_ascii_lowercase().ends_with(domain));
     (is_verified && is_current).then_some(email)
 }
 
@@ -91,10 +92,10 @@ pub(super) fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
 /// Returns the groups in a claim, with `None` for each value that is not a name.
 pub(super) fn groups(claim: &Value) -> Vec<Option<String>> {
     if let Some(members) = claim.as_object() {
-        let held = members.iter().filter(|(_, it)| match it {
+        let held = members.iter().filter(|(_, value)| match value {
             Value::Null => false,
             Value::Bool(is_held) => *is_held,
-            Value::Number(number) => number.as_u64().is_some_and(|it| it > 0),
+            Value::Number(number) => number.as_u64().is_some_and(|count| count > 0),
             Value::String(text) => {
                 !["", "0", "false"].iter().any(|no| text.eq_ignore_ascii_case(no))
             }
@@ -103,8 +104,9 @@ pub(super) fn groups(claim: &Value) -> Vec<Option<String>> {
         });
         return held.map(|(name, _)| Some(name.clone())).collect();
     }
-    let name =
-        |it: &Value| it.as_str().map(String::from).or_else(|| Some(it.as_u64()?.to_string()));
+    let name = |value: &Value| {
+        value.as_str().map(String::from).or_else(|| Some(value.as_u64()?.to_string()))
+    };
     claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice).iter().map(name).collect()
 }
 

@@ -43,23 +43,24 @@ pub(super) fn identify(
     };
     // A GitHub App has permissions instead of scopes, and its list is empty.
     let scopes = tokens["scope"].as_str().unwrap_or_default();
-    let has_emails = scopes.split(',').any(|it| matches!(it.trim(), "" | "user" | "user:email"));
+    let has_emails =
+        scopes.split(',').any(|scope| matches!(scope.trim(), "" | "user" | "user:email"));
     let mut emails = if has_emails { list("/user/emails")? } else { Vec::new() };
     let organizations = list("/user/orgs")?;
     let teams = if organizations.is_empty() { Vec::new() } else { list("/user/teams")? };
-    emails.sort_by_key(|it| it["primary"] != true);
-    let address = |it: &Value| it["email"].as_str().map(String::from);
-    let mut verified = emails.iter().filter(|it| it["verified"] == true).filter_map(address);
-    let organization = |it: &Value| it["login"].as_str().map(str::to_ascii_lowercase);
-    let team = |it: &Value| {
-        Some(format!("{}/{}", organization(&it["organization"])?, it["slug"].as_str()?))
+    emails.sort_by_key(|email| email["primary"] != true);
+    let address = |email: &Value| email["email"].as_str().map(String::from);
+    let mut verified = emails.iter().filter(|email| email["verified"] == true).filter_map(address);
+    let organization = |object: &Value| object["login"].as_str().map(str::to_ascii_lowercase);
+    let team = |object: &Value| {
+        Some(format!("{}/{}", organization(&object["organization"])?, object["slug"].as_str()?))
     };
     let groups = organizations.iter().filter_map(organization).chain(teams.iter().filter_map(team));
     Ok(Identity {
         subject: id.to_string(),
         email: verified.next(),
         other_emails: verified.collect(),
-        unverified_email: emails.iter().find(|it| it["verified"] != true).and_then(address),
+        unverified_email: emails.iter().find(|email| email["verified"] != true).and_then(address),
         github_login: user["login"].as_str().map(str::to_ascii_lowercase),
         is_incomplete,
         groups: groups.collect(),

@@ -37,7 +37,7 @@ pub(super) fn discover(requests: &mut Requests<'_>, issuer: &str) -> Result<Meta
         parse_secure_url(text).map_err(|why| invalid(format!("{name}: {why:.300}")))
     };
     let lists = |name: &str, item: &str| {
-        found[name].as_array().map(|all| all.iter().any(|it| it.as_str() == Some(item)))
+        found[name].as_array().map(|all| all.iter().any(|value| value.as_str() == Some(item)))
     };
     let accepts = |method| lists("token_endpoint_auth_methods_supported", method);
     let is_form_only = accepts("client_secret_basic") == Some(false);
@@ -88,7 +88,8 @@ impl Oidc {
             }
             Err(why) => return Err(why),
         };
-        if userinfo.as_ref().is_some_and(|it| claims::string_claim(it, "sub") != Some(subject)) {
+        if userinfo.as_ref().is_some_and(|info| claims::string_claim(info, "sub") != Some(subject))
+        {
             return Err(Error::Invalid("the userinfo response describes another subject".into()));
         }
         // An address and its verification must come from the same source.
@@ -108,7 +109,10 @@ impl Oidc {
         };
         if email.is_none() {
             let text = |name| {
-                sources.iter().find_map(|it| claims::string_claim(it, name)).map(String::from)
+                sources
+                    .iter()
+                    .find_map(|source| claims::string_claim(source, name))
+                    .map(String::from)
             };
             user.label = DISPLAY_NAME_CLAIMS.into_iter().find_map(text);
             user.unverified_email = text("email");
@@ -172,10 +176,11 @@ fn fetch_keys(requests: &mut Requests<'_>, url: &Url) -> Result<Arc<KeySet>, Err
 
 /// Returns the groups in the first source that has the claim `name`.
 fn read_groups(sources: &[&Claims], name: &str, subject: &str) -> Vec<String> {
-    let Some(claim) = sources.iter().find_map(|it| claims::find(it, name)) else {
+    let Some(claim) = sources.iter().find_map(|source| claims::find(source, name)) else {
         // Many providers have no groups, so only a claim that the operator has named is expected.
         if name != "groups" {
-            let names: BTreeSet<_> = sources.iter().flat_map(|it| it.keys().cloned()).collect();
+            let names: BTreeSet<_> =
+                sources.iter().flat_map(|source| source.keys().cloned()).collect();
             let why = format!("the only claims are {:.1000}", Vec::from_iter(names).join(", "));
             log::login::groups_unusable(subject, name, &why);
         }

@@ -63,7 +63,8 @@ impl TokenRequest<'_> {
                 None
             }
         };
-        let header = credentials.map(|it| format!("Basic {}", BASE64.encode(it.as_bytes())));
+        let header = credentials
+            .map(|credentials| format!("Basic {}", BASE64.encode(credentials.as_bytes())));
         let form: Vec<_> = fields
             .iter()
             .map(|(name, value)| format!("{name}={}", percent_encode(value)))
@@ -82,7 +83,7 @@ impl TokenRequest<'_> {
             || CLIENT_ERRORS.contains(&name.as_str())
             || ["secret", "credentials", "client id"]
                 .iter()
-                .any(|it| cause.to_lowercase().contains(it));
+                .any(|word| cause.to_lowercase().contains(word));
         // GitHub reports errors with status 200.
         Err(match (status, error.as_deref()) {
             (200, None) => return body,
@@ -115,8 +116,8 @@ fn contains_secret(text: &str, secret: &str) -> bool {
     let length = secret.len().clamp(1, SECRET_MATCH_MIN_BYTES);
     [secret, &percent_encode(secret)]
         .iter()
-        .flat_map(|it| it.as_bytes().windows(length))
-        .any(|part| text.as_bytes().windows(length).any(|it| it == part))
+        .flat_map(|form| form.as_bytes().windows(length))
+        .any(|part| text.as_bytes().windows(length).any(|window| window == part))
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.

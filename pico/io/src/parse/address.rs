@@ -16,7 +16,9 @@ pub fn parse_service(addr: &str) -> Result<(Service, bool), String> {
         return Ok((socket?, false));
     }
     let port = addr.strip_prefix(':').unwrap_or(addr);
-    if let Some((port, _)) = port.split_once('/').filter(|(it, _)| it.parse::<u16>().is_ok()) {
+    if let Some((port, _)) =
+        port.split_once('/').filter(|(number, _)| number.parse::<u16>().is_ok())
+    {
         return Err(format!("expected a port without a slash or a path, such as {port}"));
     }
     let ((host, port), tls) = if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())

@@ -42,11 +42,11 @@ impl Fields {
     fn decode(text: &[u8]) -> Result<Self, &'static str> {
         let parts = text.split_at_checked(PREFIX.len());
         let (_, text) = parts
-            .filter(|it| it.0.eq_ignore_ascii_case(PREFIX.as_bytes()))
+            .filter(|parts| parts.0.eq_ignore_ascii_case(PREFIX.as_bytes()))
             .ok_or(NEWER_VERSION_MESSAGE)?;
         let symbols =
-            text.iter().filter(|it| it.is_ascii_alphanumeric()).map(u8::to_ascii_uppercase);
-        let mut symbols: Vec<_> = symbols.take_while(|it| !b"0189".contains(it)).collect();
+            text.iter().filter(|symbol| symbol.is_ascii_alphanumeric()).map(u8::to_ascii_uppercase);
+        let mut symbols: Vec<_> = symbols.take_while(|symbol| !b"0189".contains(symbol)).collect();
         let written = symbols.len();
         symbols.resize(written.next_multiple_of(8), b'A');
         let bytes = BASE32_NOPAD.decode(&symbols).map_err(|_| DAMAGED_MESSAGE)?;

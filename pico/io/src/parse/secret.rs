@@ -58,7 +58,7 @@ fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
     let credential = || {
         invite::extract_token(&text, invite::TOKEN_TAG)
             .ok()?
-            .filter(|it| is_credential(it.as_bytes()))
+            .filter(|token| is_credential(token.as_bytes()))
     };
     let invited =
         invite::extract_token(&text, tag).or_else(|why| credential().map(Some).ok_or(why));

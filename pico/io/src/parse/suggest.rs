@@ -10,7 +10,8 @@ pub(crate) fn unknown_key_error<'a>(
     if let Some(first) = below.first() {
         return format!("{name}: expected nested keys, such as {first}");
     }
-    let is_password = ["basic-auth", "password", "users"].iter().any(|it| name.ends_with(it));
+    let is_password =
+        ["basic-auth", "password", "users"].iter().any(|suffix| name.ends_with(suffix));
     let end = if is_password { "access.users-file".into() } else { format!(".{name}") };
     let nested = known.clone().find(|key| key.ends_with(&end));
     match nearest(name, known).or(nested) {

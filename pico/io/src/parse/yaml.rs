@@ -268,7 +268,7 @@ impl Reader<'_> {
                 return items.iter().for_each(|item| self.read_headers(name, key, item, entries));
             }
             Node::Map(pairs) => {
-                pairs.iter().map(|(it, node)| (format!("{}: ", it.value), node)).collect()
+                pairs.iter().map(|(name, node)| (format!("{}: ", name.value), node)).collect()
             }
             Node::Null | Node::Text(_) | Node::NumberOrBool => vec![(String::new(), node)],
         };

@@ -242,7 +242,9 @@ impl Plan {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }
         // A quarter of the descriptors stays free for tunnels that reconnect, lookups and files.
-        if let Some(most) = process::descriptor_limit().and_then(|it| usize::try_from(it).ok()) {
+        if let Some(most) =
+            process::descriptor_limit().and_then(|limit| usize::try_from(limit).ok())
+        {
             shared.socket_limit = most / 4 * 3 / usize::from(workers);
         }
         let mailboxes = dispatch::for_agent(mailboxes, self.clock, workers);

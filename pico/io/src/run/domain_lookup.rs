@@ -34,7 +34,8 @@ fn look_up(
     let addresses = resolve(host, &hosts_file);
     // The system resolver does not distinguish a missing name from a failure.
     let is_missing = || {
-        let address = |it: ResourceRecord<'_>| matches!(it.rdata, RData::A(_)).then_some(());
+        let address =
+            |record: ResourceRecord<'_>| matches!(record.rdata, RData::A(_)).then_some(());
         query(host, TYPE::A, address).is_some_and(|found| found.is_empty())
     };
     let cluster = cluster.iter().filter(|_| !addresses.is_empty());

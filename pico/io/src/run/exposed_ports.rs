@@ -43,11 +43,13 @@ impl ExposedPorts {
     /// have drained.
     pub(super) fn update(&self, agent: &Agent) {
         let listeners = agent.options().listeners;
-        let sockets = listeners
-            .iter()
-            .filter(|it| it.tcp.is_some_and(|tcp| !tcp.udp) && it.in_process.is_none());
-        let services = sockets.map(|it| &it.service).filter(|it| needs_mark(&it.host, it.port));
-        self.mark(services.map(|it| it.port), self.clock.now());
+        let sockets = listeners.iter().filter(|listener| {
+            listener.tcp.is_some_and(|tcp| !tcp.udp) && listener.in_process.is_none()
+        });
+        let services = sockets
+            .map(|listener| &listener.service)
+            .filter(|service| needs_mark(&service.host, service.port));
+        self.mark(services.map(|service| service.port), self.clock.now());
     }
 
     /// Removes the marks of listeners that have drained.

@@ -52,7 +52,8 @@ impl Invites {
     /// Reads the private CA. A private ACME CA usually has one root for its own HTTPS and for what
     /// it issues, so that root is the default.
     pub(super) fn reload_root_cas(&self) {
-        let read = |file: Option<&Path>| read_certificates(file.filter(|it| it.is_file())?).ok();
+        let read =
+            |file: Option<&Path>| read_certificates(file.filter(|path| path.is_file())?).ok();
         let default = || read(self.acme_ca_file.as_deref()).filter(|all| all.len() == 1);
         let root_cas = read(self.ca_file.as_deref()).or_else(default);
         *lock(&self.root_cas) = root_cas.unwrap_or_default();
@@ -95,7 +96,8 @@ impl Listener {
     /// Guesses the port's host from the configuration and from the `Host` of an API request.
     fn guess_host(&self, header: &str) -> String {
         let is_host = |host: &String| {
-            let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+            let is_name =
+                host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
             is_name && host.len() <= NAME_MAX || host.parse::<IpAddr>().is_ok()
         };
         let asked = parse_authority(header, Some(1)).ok().map(|(host, _)| host).filter(is_host);

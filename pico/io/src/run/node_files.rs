@@ -168,7 +168,7 @@ fn status_reporter() -> impl FnMut(&Mailboxes<Message>, Vec<String>, usize, Opti
     let mut reported_unusable = 0;
     let mut reported_status = FileStatus::default();
     move |mailboxes, mut invalid, unloaded_files, config| {
-        if config.is_some_and(|it| it.file().is_invalid()) {
+        if config.is_some_and(|config| config.file().is_invalid()) {
             invalid.push("the configuration file".into());
         }
         let unusable = invalid.len() as u64;

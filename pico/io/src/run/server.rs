@@ -97,7 +97,8 @@ impl Plan {
         // `proxy.redirect-addr`.
         let redirect = server.redirect.map(|at| bind("proxy.redirect-addr", at, listen::bind));
         let redirect = redirect.transpose().map_err(&mut report);
-        let fixed = server.fixed_ports.iter().map(|it| bind("proxy.tcp", it.address, listen::bind));
+        let fixed =
+            server.fixed_ports.iter().map(|port| bind("proxy.tcp", port.address, listen::bind));
         let fixed: Vec<_> = fixed.filter_map(|bound| bound.map_err(&mut report).ok()).collect();
         let udp = server.udp_ports.iter().filter_map(|FixedPort { address, endpoint, .. }| {
             let socket =
@@ -121,14 +122,14 @@ impl Plan {
             server.node.public_url = acme.public_url(port);
         }
         server.options.acme_domains =
-            server.acme.iter().flat_map(|it| it.domains.clone()).collect();
+            server.acme.iter().flat_map(|acme| acme.domains.clone()).collect();
         server.options.challenge_zone = server.acme.as_ref().and_then(Acme::challenge_zone);
         server.options.proxy_address = Some(proxy.local_addr()?);
         for (port, bound) in server.fixed_ports.iter().zip(&fixed) {
             server.options.fixed_ports.push((bound.local_addr()?, port.endpoint.clone()));
         }
         server.options.udp_endpoints =
-            server.udp_ports.iter().map(|it| it.endpoint.clone()).collect();
+            server.udp_ports.iter().map(|port| port.endpoint.clone()).collect();
         let mailboxes =
             Mailboxes::new(server.workers).with_balancer(server.node.limits.connections);
         let clock = Clock::start();
@@ -387,7 +388,12 @@ impl Plan {
                 history::Input::Delivered(endpoint, outcome),
             )));
         };
-        self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
+        self.server
+            .history
+            .receiver
+            .as_ref()
+            .map(|receiver| receiver.start::<P>(report))
+            .transpose()
     }
 
     /// Starts the token verifier thread, if any port requires tokens. Browser login needs it too,

@@ -7,7 +7,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// Returns the addresses of all interfaces, except link-local addresses.
 pub fn addresses() -> io::Result<Vec<IpAddr>> {
     let all = if_addrs::get_if_addrs()?;
-    Ok(all.iter().filter(|it| !it.is_link_local()).map(if_addrs::Interface::ip).collect())
+    Ok(all
+        .iter()
+        .filter(|interface| !interface.is_link_local())
+        .map(if_addrs::Interface::ip)
+        .collect())
 }
 
 /// Returns the source addresses of the default routes for IPv4 and IPv6, as far as they exist.

@@ -179,7 +179,7 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
 
 /// Returns whether the path is a pipe or a device, which may be readable only once.
 pub(crate) fn is_pipe_or_device(path: &Path) -> bool {
-    path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
+    path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir())
 }
 
 fn read_uncached(file: &Path) -> Result<Vec<u8>, String> {

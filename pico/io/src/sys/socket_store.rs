@@ -56,7 +56,8 @@ pub(super) fn adopt_or_bind(
     kind: Type,
     bind: impl Fn() -> io::Result<Socket>,
 ) -> io::Result<Socket> {
-    let is_same = |it: &mut Inherited| it.kind == kind && it.address == address;
+    let is_same =
+        |inherited: &mut Inherited| inherited.kind == kind && inherited.address == address;
     let adopted = lock(&INHERITED).extract_if(.., is_same).next();
     if let Some(Inherited { socket, .. }) = adopted {
         socket.set_nonblocking(true)?;
@@ -67,7 +68,9 @@ pub(super) fn adopt_or_bind(
     };
     let mut result = bind();
     // The configuration may have changed the port's IP address, as from loopback to all interfaces.
-    let has_same_port = |it: &mut Inherited| it.kind == kind && it.address.port() == address.port();
+    let has_same_port = |inherited: &mut Inherited| {
+        inherited.kind == kind && inherited.address.port() == address.port()
+    };
     if is_in_use(&result) && lock(&INHERITED).extract_if(.., has_same_port).count() > 0 {
         // The manager closes its copies asynchronously.
         for _ in 0..REBIND_ATTEMPTS {

@@ -65,7 +65,8 @@ impl Drop for UdpServer {
         let ip = Some(self.address.ip()).filter(|ip| !ip.is_unspecified());
         let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
         // A datagram wakes the thread before its read times out.
-        _ = UdpSocket::bind((ip, 0)).and_then(|it| it.send_to(&[], (ip, self.address.port())));
+        _ = UdpSocket::bind((ip, 0))
+            .and_then(|socket| socket.send_to(&[], (ip, self.address.port())));
         _ = self.thread.take().map(JoinHandle::join);
     }
 }

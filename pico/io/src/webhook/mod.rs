@@ -29,7 +29,8 @@ pub(crate) struct Receiver {
 
 /// Parses `webhook.url`. The error does not repeat the URL, which can contain a secret.
 pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
-    let has_scheme = ["http://", "https://"].iter().any(|it| text.to_lowercase().starts_with(it));
+    let has_scheme =
+        ["http://", "https://"].iter().any(|scheme| text.to_lowercase().starts_with(scheme));
     Url::parse(text).ok().filter(|_| has_scheme).ok_or_else(|| {
         "webhook.url: expected an http:// or https:// URL without a username, spaces or \
          non-ASCII characters"

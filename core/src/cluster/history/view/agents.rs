@@ -45,12 +45,13 @@ impl AgentFilter {
 
     fn matches(&self, process: &AgentProcess<'_>, now: Millis) -> bool {
         let Agent { address, name, version, subject, .. } = process.agent;
-        let is_version = |it: &String| {
-            let is_product = |product: &str| product == it || product.split('/').any(|v| v == it);
-            it == version || version.split(' ').any(is_product)
+        let is_version = |wanted: &String| {
+            let is_product =
+                |product: &str| product == wanted || product.split('/').any(|v| v == wanted);
+            wanted == version || version.split(' ').any(is_product)
         };
         let expires_within =
-            |within| process.token.is_some_and(|it| it.expires <= now + millis(within));
+            |within| process.token.is_some_and(|token| token.expires <= now + millis(within));
         let is_found = |part: &String| {
             let endpoints = process.endpoints().map(EndpointId::as_str);
             endpoints.chain([name.as_str(), subject]).any(|text| contains_ignore_case(text, part))
@@ -131,9 +132,11 @@ impl View<'_> {
         let (now_ms, links) =
             (self.to_unix_millis(now).unix, self.agent_entries(filter.endpoint.as_ref()));
         let all = AgentProcess::group_entries(&links);
-        let count =
-            |counts: &dyn Fn(&AgentProcess<'_>) -> bool| all.iter().filter(|it| counts(it)).count();
-        let mut found: Vec<_> = all.iter().filter(|it| filter.matches(it, now_ms)).collect();
+        let count = |counts: &dyn Fn(&AgentProcess<'_>) -> bool| {
+            all.iter().filter(|process| counts(process)).count()
+        };
+        let mut found: Vec<_> =
+            all.iter().filter(|process| filter.matches(process, now_ms)).collect();
         let total = found.len();
         if let Some((name, instance)) = &filter.after {
             found.retain(|process| process.key() > (name.as_str(), *instance));
@@ -148,7 +151,7 @@ impl View<'_> {
             .last()
             .filter(|_| has_more)
             .map(|last| format!("{}-{:x}", HEXLOWER.encode(last.agent.name.as_bytes()), last.id));
-        let items = found.iter().map(|it| self.agent_row(it, now_ms)).collect();
+        let items = found.iter().map(|process| self.agent_row(process, now_ms)).collect();
         api::Agents {
             outdated: count(&|process| is_outdated(&process.agent.version)),
             expiring: count(&|process| process.is_expiring(now_ms)),
@@ -193,7 +196,7 @@ impl View<'_> {
     fn agent_row(&self, process: &AgentProcess<'_>, now: Millis) -> api::Agent {
         let Agent { address, name, version, subject, .. } = process.agent;
         let entries = process.agent_entries.iter().map(|(.., entry)| entry);
-        let nodes: BTreeSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
+        let nodes: BTreeSet<_> = entries.filter_map(|entry| self.nodes.name(entry.node)).collect();
         api::Agent {
             id: format!("{:016x}", process.id),
             name: name.clone(),

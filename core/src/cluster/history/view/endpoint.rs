@@ -101,7 +101,8 @@ fn tunnel_closed_item(at: Millis, cause: Cause, who: Participants) -> Item {
 
 /// Returns one item for each series of short periods. Two nodes usually record the same series.
 fn repetition_items(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
-    let series = log.entries.iter().filter(|it| it.kind <= Kind::Unhealthy && it.count > 1);
+    let series =
+        log.entries.iter().filter(|entry| entry.kind <= Kind::Unhealthy && entry.count > 1);
     let item = |entry: &Entry| {
         let (at, who) = (entry.first_started_at, Participants::from_entry(entry, nodes));
         let is_steady = |period: &Period<'_>| {
@@ -129,7 +130,8 @@ fn repetition_items(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<It
 
 /// Returns the refusals. Those of one subject and cause are one item until the subject connects.
 pub(super) fn refusal_items(log: &Log, nodes: &Nodes) -> Vec<Item> {
-    let mut entries: Vec<_> = log.entries.iter().filter(|it| it.kind == Kind::Refused).collect();
+    let mut entries: Vec<_> =
+        log.entries.iter().filter(|entry| entry.kind == Kind::Refused).collect();
     entries.sort_by_key(|entry| (&entry.agent.subject, entry.cause, entry.first_started_at));
     let mut items: Vec<Item> = Vec::new();
     for entry in entries {

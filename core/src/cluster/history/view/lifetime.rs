@@ -70,7 +70,7 @@ impl<'a> Lifetime<'a> {
             }
         }
         // An agent with a health check is unhealthy until its first check has passed.
-        let starts: Vec<_> = of_kind(&periods, Kind::Tunnel).map(|it| it.first).collect();
+        let starts: Vec<_> = of_kind(&periods, Kind::Tunnel).map(|period| period.first).collect();
         periods.retain(|Period { first, last, .. }| {
             let is_short = last.end_or_max() < first.start() + FIRST_HEALTH_CHECK_WINDOW;
             let is_start = |tunnel: &Span<'_>| {
@@ -98,7 +98,9 @@ impl<'a> Lifetime<'a> {
 
     /// Returns the tunnel that closed last, or one that is open.
     pub(in crate::cluster::history) fn last_tunnel(&self) -> Option<Span<'a>> {
-        self.tunnels().map(|period| period.last).max_by_key(|it| (it.end_or_max(), it.entry.key()))
+        self.tunnels()
+            .map(|period| period.last)
+            .max_by_key(|span| (span.end_or_max(), span.entry.key()))
     }
 
     /// Returns when the first agent connected after `time`.

@@ -76,9 +76,9 @@ impl View<'_> {
     /// so: its tunnel stays open after its route is removed. The end of a test always counts as clean.
     pub(crate) fn has_stopped_cleanly(&self, endpoint: &EndpointId) -> bool {
         let found = self.store.summary(endpoint).filter(|_| !self.online.contains(endpoint));
-        found.is_some_and(|(_, it)| {
-            let end = it.last_close_or_refusal(&self.nodes);
-            end.is_none_or(|(at, cause)| cause == Cause::Shutdown || it.is_test(at))
+        found.is_some_and(|(_, summary)| {
+            let end = summary.last_close_or_refusal(&self.nodes);
+            end.is_none_or(|(at, cause)| cause == Cause::Shutdown || summary.is_test(at))
         })
     }
 }

@@ -31,13 +31,17 @@ impl View<'_> {
         let ((from, now), suspects) = (self.query_period(now, window), self.failure_index());
         let is_wanted = |row: &Row| {
             let refusal = row.last_refusal.as_ref();
-            let has_reason = |it| row.reason == it || refusal.is_some_and(|r| r.reason == Some(it));
+            let has_reason =
+                |reason| row.reason == reason || refusal.is_some_and(|r| r.reason == Some(reason));
             filter.reason.is_none_or(has_reason)
                 && refusal.map_or(row.since_ms, |refusal| refusal.last_ms) >= from
         };
         let found = self.summaries().filter_map(|(id, summary, is_online)| {
             if is_online
-                || !filter.search.as_ref().is_none_or(|it| contains_ignore_case(id.as_str(), it))
+                || !filter
+                    .search
+                    .as_ref()
+                    .is_none_or(|search| contains_ignore_case(id.as_str(), search))
             {
                 return None;
             }

@@ -77,7 +77,8 @@ pub(super) fn availability(segments: &[Segment]) -> Option<f64> {
         let counted = segments.iter().filter(|segment| counts(segment.state));
         counted.map(|segment| u128::from(segment.to_ms - segment.from_ms)).sum()
     };
-    let (online, known) = (total(|it| it == State::Online), total(|it| it != State::Unknown));
+    let (online, known) =
+        (total(|state| state == State::Online), total(|state| state != State::Unknown));
     let millionths = u32::try_from((online * 1_000_000).checked_div(known)?).ok()?;
     Some(f64::from(millionths) / 1e6)
 }

@@ -15,12 +15,14 @@ type Row = api::UnattributedEvent<Cause>;
 
 impl Row {
     fn new(item: Item, stranger: Option<&UnattributedFailure>) -> Self {
-        let alert = stranger.map(|it| it.tls_alert).filter(|alert| *alert != 0);
-        let claimed = stranger.and_then(|it| it.endpoint.as_ref()).map(|id| id.as_str().into());
+        let alert = stranger.map(|failure| failure.tls_alert).filter(|alert| *alert != 0);
+        let claimed =
+            stranger.and_then(|failure| failure.endpoint.as_ref()).map(|id| id.as_str().into());
         Self {
             item,
-            port: stranger.map(|it| if it.on_proxy_port { "proxy" } else { "upstream" }.into()),
-            server_name: stranger.and_then(|it| non_empty(&it.server_name)),
+            port: stranger
+                .map(|failure| if failure.on_proxy_port { "proxy" } else { "upstream" }.into()),
+            server_name: stranger.and_then(|failure| non_empty(&failure.server_name)),
             alert: alert.map(|code| alert_name(code).map_or_else(|| code.to_string(), Into::into)),
             endpoints_total: claimed.iter().len(),
             endpoints: claimed.into_iter().collect(),
@@ -55,7 +57,7 @@ impl FailureIndex {
                 earlier
                     .map(|period| period.last.end_or_max())
                     .max()
-                    .is_some_and(|it| it <= item.last_ms)
+                    .is_some_and(|end| end <= item.last_ms)
             };
             items.extend(failures.iter().filter(had_left).cloned());
         }
@@ -75,7 +77,8 @@ impl View<'_> {
     /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
     pub(crate) fn unattributed(&self, now: Instant, window: Window) -> Page<Row> {
         let (from, now) = self.query_period(now, window);
-        let failures = self.failures().into_iter().map(|(it, item)| Row::new(item, Some(it)));
+        let failures =
+            self.failures().into_iter().map(|(failure, item)| Row::new(item, Some(failure)));
         let stops =
             self.nodes.stopped().filter(|_| self.tenant.is_all()).map(|(instance, cause)| {
                 let who =
@@ -114,7 +117,8 @@ impl View<'_> {
     fn failures(&self) -> BTreeMap<&UnattributedFailure, Item> {
         let (now, mut items) = (self.now().unix, BTreeMap::<_, Item>::new());
         let own = self.tenant.name.into_iter().flat_map(|_| self.summaries());
-        let addresses: BTreeSet<_> = own.flat_map(|(_, it, _)| &it.addresses).copied().collect();
+        let addresses: BTreeSet<_> =
+            own.flat_map(|(_, summary, _)| &summary.addresses).copied().collect();
         let is_listed = |series: &&FailureSeries| {
             now < series.last_seen + RETENTION
                 && !self.store.deletions.concerns_deleted_tenant(series)

@@ -26,15 +26,19 @@ impl WebhookOptions {
     /// Returns the reason to report for an outage. A later refusal replaces an ignored reason, so
     /// that ignoring shutdowns does not hide an agent that cannot reconnect after a restart.
     pub(super) fn reason_to_report(&self, log: &Log, since: Millis, cause: Cause) -> Cause {
-        let refusals =
-            log.entries.iter().filter(|it| it.kind == Kind::Refused && it.last_started_at >= since);
-        let latest = refusals.max_by_key(|it| it.last_started_at).and_then(|it| it.cause);
+        let refusals = log
+            .entries
+            .iter()
+            .filter(|entry| entry.kind == Kind::Refused && entry.last_started_at >= since);
+        let latest =
+            refusals.max_by_key(|entry| entry.last_started_at).and_then(|entry| entry.cause);
         latest.filter(|_| self.ignored_reasons.contains(&cause)).unwrap_or(cause)
     }
 
     /// Returns whether an outage passes the filters.
     pub(super) fn should_report(&self, endpoint: &EndpointId, cause: Cause) -> bool {
-        let is_in = |patterns: &[EndpointPattern]| patterns.iter().any(|it| it.fits(endpoint));
+        let is_in =
+            |patterns: &[EndpointPattern]| patterns.iter().any(|pattern| pattern.fits(endpoint));
         (self.endpoints.is_empty() || is_in(&self.endpoints))
             && !is_in(&self.ignored_endpoints)
             && !self.ignored_reasons.contains(&cause)

@@ -27,7 +27,9 @@ pub(crate) fn by_day(
     let prefix = page_key_prefix(tenant, state.epoch);
     let start = format!("{prefix}{from:.7}");
     for record in records.iter_prefix(Kind::USAGE, prefix, &start) {
-        let Some(month) = record.key_text().split('/').nth(2).filter(|it| *it <= to) else { break };
+        let Some(month) = record.key_text().split('/').nth(2).filter(|month| *month <= to) else {
+            break;
+        };
         for (day, totals) in Page::decode(record).unwrap_or_default().by_day() {
             days.entry(format!("{month}-{day:02}")).or_default().add(totals);
         }
@@ -52,7 +54,7 @@ pub(crate) fn erase_deleted_tenant(
     let is_void = |record: &&Record| {
         let mut parts = record.key_text().split('/');
         let current = owner_epoch(registry, parts.next().unwrap_or_default());
-        parts.next().and_then(|it| it.parse::<u32>().ok()).is_some_and(|own| own < current)
+        parts.next().and_then(|part| part.parse::<u32>().ok()).is_some_and(|own| own < current)
     };
     let void: Vec<Record> = if changed.kind == Kind::USAGE {
         Some(changed).filter(is_void).into_iter().cloned().collect()

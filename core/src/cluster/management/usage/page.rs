@@ -35,10 +35,10 @@ impl Page {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for ((day, writer), it) in &self.0 {
+        for ((day, writer), totals) in &self.0 {
             varint::put(&mut out, *day);
             out.extend(writer.to_be_bytes());
-            for count in [it.requests, it.connections, it.bytes_in, it.bytes_out] {
+            for count in [totals.requests, totals.connections, totals.bytes_in, totals.bytes_out] {
                 varint::put(&mut out, count.min(varint::VALUE_LIMIT - 1));
             }
         }

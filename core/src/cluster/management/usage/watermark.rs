@@ -22,7 +22,7 @@ impl Watermark {
     /// Iterates over the watermarks, including expired ones that have not been pruned.
     pub(crate) fn all(records: &records::Machine) -> impl Iterator<Item = Self> {
         let all = records.iter_prefix(Kind::USAGE, PREFIX.into(), "");
-        all.filter_map(|it| serde_json::from_slice(it.value.as_ref()?).ok())
+        all.filter_map(|record| serde_json::from_slice(record.value.as_ref()?).ok())
     }
 
     /// Returns the record of the watermark for an address. It is a tombstone if the node has left.
@@ -36,7 +36,8 @@ impl Watermark {
     /// Deletes the expired watermarks, whose nodes count as lost.
     pub(super) fn prune(records: &mut records::Machine) {
         let all = records.iter_prefix(Kind::USAGE, PREFIX.into(), "");
-        let expired: Vec<_> = all.filter(|it| it.expires <= records.unix_time()).cloned().collect();
+        let expired: Vec<_> =
+            all.filter(|record| record.expires <= records.unix_time()).cloned().collect();
         for record in expired {
             _ = records.delete(Kind::USAGE, &record.key);
         }

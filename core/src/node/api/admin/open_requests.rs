@@ -44,7 +44,7 @@ impl OpenRequests {
         let tenant = request.charged_tenant().map(String::from);
         let has_slot = match &tenant {
             Some(name) => self.tenant_shares.acquire(name),
-            None => self.open.values().filter(|it| it.tenant.is_none()).count() < REQUESTS_MAX,
+            None => self.open.values().filter(|open| open.tenant.is_none()).count() < REQUESTS_MAX,
         };
         if !has_slot {
             return Err(Reason::Overloaded);

@@ -149,9 +149,9 @@ impl Queries {
     /// Returns whether another cluster-wide query can start. Each kind of caller has its own limit,
     /// and a tenant gets a slot only while it holds fewer than remain free.
     fn has_slot(&self, new: &Request) -> bool {
-        let kind = |it: &Request| (it.is_from_peer(), it.charged_tenant().is_some());
+        let kind = |request: &Request| (request.is_from_peer(), request.charged_tenant().is_some());
         let open = self.open.values().filter(|query| query.job.is_cluster_wide());
-        let rivals = open.map(|query| &*query.request).filter(|it| kind(it) == kind(new));
+        let rivals = open.map(|query| &*query.request).filter(|request| kind(request) == kind(new));
         let tenants = rivals.clone().filter_map(Request::charged_tenant);
         let held = tenants.filter(|name| Some(*name) == new.charged_tenant()).count();
         rivals.count() + held < QUERIES_MAX

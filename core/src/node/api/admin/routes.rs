@@ -232,7 +232,8 @@ pub(in crate::node) fn parse_peer_request(target: &[u8]) -> Result<Request, Repl
 
 fn readiness_route(target: &RouteMatch<'_>) -> Route {
     let mut parameters = target.query.split('&');
-    let requires_peers = parameters.any(|it| matches!(it, "peers" | "peers=" | "peers=true"));
+    let requires_peers =
+        parameters.any(|parameter| matches!(parameter, "peers" | "peers=" | "peers=true"));
     Route::Ready { requires_peers }
 }
 

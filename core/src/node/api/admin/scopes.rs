@@ -43,12 +43,14 @@ const TENANT_ROUTES: &[(&str, &str)] = &[
 
 /// Returns whether tenants may use the route with this method and pattern.
 pub(super) fn allows_tenants(method: &str, pattern: &str) -> bool {
-    TENANT_ROUTES.iter().any(|row| row.1 == pattern && row.0.split(' ').any(|it| it == method))
+    TENANT_ROUTES
+        .iter()
+        .any(|row| row.1 == pattern && row.0.split(' ').any(|allowed| allowed == method))
 }
 
 impl Caller {
     pub(in crate::node) fn is_read_only(&self) -> bool {
-        !self.principal().is_some_and(|it| matches!(it.role, Role::Operator | Role::Tenant))
+        !self.principal().is_some_and(|holder| matches!(holder.role, Role::Operator | Role::Tenant))
     }
 
     /// Restricts a tenant's query to the tenant's endpoints, or returns why it is forbidden.
@@ -79,12 +81,15 @@ impl Caller {
 
     /// Returns the response to `/whoami`.
     pub(in crate::node) fn identity(&self) -> Identity {
-        let scope = match self.principal().map(|it| it.role) {
+        let scope = match self.principal().map(|holder| holder.role) {
             Some(Role::Tenant) => "manage",
             Some(Role::Operator) => "full",
             Some(Role::Reader | Role::TenantReader | Role::User) | None => "read",
         };
-        let subject = self.principal().map(|it| it.grant.name.clone()).filter(|it| !it.is_empty());
+        let subject = self
+            .principal()
+            .map(|holder| holder.grant.name.clone())
+            .filter(|name| !name.is_empty());
         Identity { scope: scope.into(), tenant: self.tenant().map(Into::into), subject }
     }
 }

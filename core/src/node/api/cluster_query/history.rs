@@ -98,7 +98,8 @@ impl ClusterQuery for AgentsQuery {
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let network = |text: &str| {
-            let address = || text.parse().ok().map(|it: IpAddr| IpNet::from(it.to_canonical()));
+            let address =
+                || text.parse().ok().map(|address: IpAddr| IpNet::from(address.to_canonical()));
             text.parse().ok().or_else(address)
         };
         let states = [AgentState::Available, AgentState::Paused, AgentState::Unhealthy];

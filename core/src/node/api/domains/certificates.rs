@@ -33,7 +33,10 @@ impl Certificates {
     /// Iterates over the names for which `report` has a new failure.
     pub(super) fn new_failures<'a>(&self, report: &'a AcmeReport) -> impl Iterator<Item = &'a str> {
         let before = |row: &Row| {
-            self.report.as_ref().and_then(|it| find(it, &row.name)).map_or(0, |it| it.failures)
+            self.report
+                .as_ref()
+                .and_then(|report| find(report, &row.name))
+                .map_or(0, |known| known.failures)
         };
         report
             .rows

@@ -80,7 +80,8 @@ impl Checker {
         // Only a wildcard record answers for a random label.
         let sample = |parent| format!("pico-{:08x}.{parent}", self.rng.next_u32());
         let host = host.strip_prefix("*.").map_or_else(|| host.into(), sample);
-        let cluster = index.domains.endpoint(&key).map(|it| self.cluster_names.dns_targets(it));
+        let cluster =
+            index.domains.endpoint(&key).map(|endpoint| self.cluster_names.dns_targets(endpoint));
         Some(DomainLookup {
             id,
             host,
@@ -112,8 +113,10 @@ impl Checker {
         let is_reached = self.cluster_names.resolves_to_cluster(answer);
         store_check_result(records, host, is_reached);
         if let Some((_, target)) = self.cluster_names.challenge_record(host) {
-            let is_found =
-                answer.challenge.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(&target));
+            let is_found = answer
+                .challenge
+                .as_ref()
+                .is_some_and(|challenge| challenge.eq_ignore_ascii_case(&target));
             let is_known = is_found || !answer.has_failed;
             store_check_result(records, &challenge_status_name(host), is_known.then_some(is_found));
         }
@@ -128,7 +131,7 @@ impl Checker {
 
     /// Adapts the schedule to the current state of a domain or claim.
     fn reschedule(&mut self, now: Instant, key: &str, index: &Index, records: &records::Machine) {
-        let endpoint = index.domains.endpoint(key).filter(|it| self.can_check(key, it));
+        let endpoint = index.domains.endpoint(key).filter(|endpoint| self.can_check(key, endpoint));
         let Some(endpoint) = endpoint else { return self.schedule.remove(key) };
         let (host, interval) = (split_key(key).0, self.schedule.interval(key));
         if index.domains.routing_entry_key(host) == Some(key) && self.has_all_records(records, host)
@@ -156,7 +159,7 @@ impl Checker {
         [host]
             .into_iter()
             .chain(challenge.as_deref())
-            .all(|it| DnsStatus::read(records, it) == DnsStatus::Verified)
+            .all(|name| DnsStatus::read(records, name) == DnsStatus::Verified)
     }
 
     fn can_check(&self, key: &str, endpoint: &EndpointId) -> bool {

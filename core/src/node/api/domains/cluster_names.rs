@@ -47,7 +47,7 @@ impl ClusterNames {
 
     /// Returns the public domain, if `host` lies below it.
     pub(super) fn public_domain_of(&self, host: &str) -> Option<&str> {
-        let public = self.public_url.as_ref().filter(|it| it.endpoint(host.as_bytes()).is_some());
+        let public = self.public_url.as_ref().filter(|url| url.endpoint(host.as_bytes()).is_some());
         public.map(PublicUrl::bare_host)
     }
 
@@ -84,9 +84,9 @@ impl ClusterNames {
     ) -> bool {
         let texts =
             answer.txt_records.iter().filter_map(|text| text.trim().parse::<EndpointId>().ok());
-        texts
-            .chain(self.cname_endpoint(answer))
-            .any(|it| owning_tenant(it.as_str()) == tenant || it.as_str() == claimed)
+        texts.chain(self.cname_endpoint(answer)).any(|endpoint| {
+            owning_tenant(endpoint.as_str()) == tenant || endpoint.as_str() == claimed
+        })
     }
 
     /// Returns the endpoint to whose host name the domain's CNAME record points.

@@ -120,7 +120,7 @@ impl Schedule {
     fn next(&self) -> Option<&(Owner, Instant, Key)> {
         // Name servers that never answer must not occupy all lookups.
         let is_busy = |owner: &Owner| {
-            self.running.values().filter(|(_, it, _)| it == owner).count() >= PER_OWNER_MAX
+            self.running.values().filter(|(_, other, _)| other == owner).count() >= PER_OWNER_MAX
         };
         let mut queues = [(&self.recent_queue, RUNNING_MAX), (&self.older_queue, RUNNING_MAX / 2)];
         if self.last_id % 2 == 1 {
@@ -128,10 +128,10 @@ impl Schedule {
         }
         let mut queues = queues.into_iter().filter(|(_, most)| self.running.len() < *most);
         queues.find_map(|(queue, _)| {
-            let turns = core::iter::successors(queue.next_after_owner(&queue.last_owner), |it| {
-                queue.next_after_owner(&it.0)
+            let turns = core::iter::successors(queue.next_after_owner(&queue.last_owner), |turn| {
+                queue.next_after_owner(&turn.0)
             });
-            turns.take(self.running.len() / PER_OWNER_MAX + 1).find(|it| !is_busy(&it.0))
+            turns.take(self.running.len() / PER_OWNER_MAX + 1).find(|turn| !is_busy(&turn.0))
         })
     }
 }

@@ -35,8 +35,10 @@ impl Checker {
         (now, request): (Instant, &Request),
     ) -> Domain {
         let in_file = snapshot.rules.hosts.find_in_file(host);
-        let has_file =
-            snapshot.certificate_files.iter().any(|it| it.names.iter().any(|it| it == host));
+        let has_file = snapshot
+            .certificate_files
+            .iter()
+            .any(|file| file.names.iter().any(|name| name == host));
         let is_certified = has_file
             || self.cluster_names.has_acme_domain(host)
             || snapshot.rules.is_passthrough(endpoint);

@@ -19,15 +19,18 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     };
     if tx.caller_tenant().is_none() {
         let after = listing.after.as_str();
-        let older = all.rev().filter(|it| after.is_empty() || it.key_text() < after);
-        return Ok(
-            listing.build_page("changes", older.filter_map(|it| Some((it.key_text(), read(it)?))))
-        );
+        let older = all.rev().filter(|record| after.is_empty() || record.key_text() < after);
+        return Ok(listing.build_page(
+            "changes",
+            older.filter_map(|record| Some((record.key_text(), read(record)?))),
+        ));
     }
     let after = u64::from_str_radix(&listing.after, 16).unwrap_or(u64::MAX);
     let older = renumber_for_tenant(all).into_iter().rev().filter(|(at, _)| *at < after);
-    Ok(listing
-        .build_page("changes", older.filter_map(|(at, it)| Some((format!("{at:x}"), read(it)?)))))
+    Ok(listing.build_page(
+        "changes",
+        older.filter_map(|(at, record)| Some((format!("{at:x}"), read(record)?))),
+    ))
 }
 
 /// Gives a tenant's entries the positions that they would have without other tenants' changes.
@@ -63,7 +66,8 @@ pub(super) fn append(
 ) -> Option<Record> {
     // A hybrid logical clock keeps the changes in order if the nodes' clocks differ.
     let last = records.iter(Kind::AUDIT).next_back().and_then(position_of);
-    let position = (change.time << COUNTER_BITS).max(last.map_or(0, |it| it.saturating_add(1)));
+    let position =
+        (change.time << COUNTER_BITS).max(last.map_or(0, |position| position.saturating_add(1)));
     let key = format!("{position:016x}{writer:08x}/{}", change.tenant.as_deref().unwrap_or(""));
     // All entries count as expired, so that they can be evicted once their budget is full.
     let value = serde_json::to_vec(change).ok()?;

@@ -27,7 +27,9 @@ pub(in crate::node) fn export(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let (first, key) = cursor.split_first().unwrap_or((&0, &[]));
     let all = (0..).zip(RECORD_KINDS).skip(usize::from(*first)).flat_map(|(at, kind): (u8, _)| {
         let records = tx.records.iter_after(kind, if at == *first { key } else { &[] });
-        records.filter(|it| !Watermark::is_watermark_record(it)).map(move |record| (at, record))
+        records
+            .filter(|record| !Watermark::is_watermark_record(record))
+            .map(move |record| (at, record))
     });
     let (mut bytes, mut count, mut next) = (Vec::new(), 0, None);
     for (at, record) in all {

@@ -20,16 +20,20 @@ impl Completeness {
             |age: u64| tx.request.received_at.saturating_sub(age + SETTLING_SECONDS) / DAY_SECONDS;
         // A node that has restarted elsewhere has left its watermark at its former address.
         let is_current = |watermark: &Watermark| {
-            let mut members = node.gossip.into_iter().flat_map(|it| it.members().chain([it.me()]));
+            let mut members =
+                node.gossip.into_iter().flat_map(|gossip| gossip.members().chain([gossip.me()]));
             node.roster.missing.iter().any(|missing| missing.address == watermark.address)
-                || members.any(|it| it.state.is_live() && it.addr.to_string() == watermark.address)
+                || members.any(|member| {
+                    member.state.is_live() && member.addr.to_string() == watermark.address
+                })
         };
-        let days = Watermark::all(tx.records).filter(is_current).map(|it| it.day);
+        let days = Watermark::all(tx.records).filter(is_current).map(|watermark| watermark.day);
         // Nodes of version 0.1.3 have no watermark.
         let absent_since = node.roster.missing.iter().filter_map(|missing| missing.since);
         let silent = absent_since.map(|since| day_at(node.now.since(since).as_secs()));
         let mut open_day = days.chain(silent).fold(day_at(0), u64::min);
-        let is_partial = node.roster.missing.iter().any(|it| it.absence != Absence::SilentSeed);
+        let is_partial =
+            node.roster.missing.iter().any(|missing| missing.absence != Absence::SilentSeed);
         let is_isolated = node.roster.is_isolated;
         let is_lagging = tx.records.is_lagging();
         if node.is_usage_storage_full || is_lagging || is_isolated && !is_partial {

@@ -26,11 +26,13 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (base, listing) = (prefix(named.as_deref()), &filter.page_request);
     let only = prefix(named.as_deref().or(listing.tenant.as_deref()));
     let all = tx.records.iter_prefix(Kind::CREDENTIAL, only, &format!("{base}{}", listing.after));
-    let all = all.filter(|it| tx.registry().credentials.get(it.key_text()).is_some());
-    let cursors = all.filter_map(|it| it.key_text().strip_prefix(base.as_str()));
+    let all = all.filter(|record| tx.registry().credentials.get(record.key_text()).is_some());
+    let cursors = all.filter_map(|record| record.key_text().strip_prefix(base.as_str()));
     Ok(filter.build_page("credentials", cursors, |cursor| {
         let key = format!("{base}{cursor}");
-        to_api(tx, &key, Entry::read(tx.records, &key)).ok().map(|it| (it.state.clone(), json!(it)))
+        to_api(tx, &key, Entry::read(tx.records, &key))
+            .ok()
+            .map(|credential| (credential.state.clone(), json!(credential)))
     }))
 }
 
@@ -84,7 +86,8 @@ pub(in crate::node) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let current = entry.object.clone().ok_or_else(|| not_found(&key))?;
     tx.check_preconditions(&entry)?;
     let mut body = Body::parse(&tx.request.body)?;
-    if let Some(field) = ["scope", "endpoints", "plain_names"].iter().find(|it| body.has(it)) {
+    if let Some(field) = ["scope", "endpoints", "plain_names"].iter().find(|field| body.has(field))
+    {
         return Err(Error::invalid(field, "is part of the token; create a new credential instead"));
     }
     let keeps_description = !body.has("description");
@@ -152,17 +155,19 @@ fn require_creatable(tx: &Transaction<'_>, key: &str) -> Result<Option<String>, 
 /// credential that must give up its record.
 fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
     let all = tx.records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
-    let keys =
-        all.take_while(|_| tx.caller_tenant().is_some()).filter(|it| it.expires == NEVER_EXPIRES);
-    let end_of =
-        |key: &str| tx.registry().credentials.get(key).map(|it| comparable_expiry(it.expires));
-    let all: Vec<_> = keys.map(|it| (end_of(it.key_text()), it.key_text())).collect();
+    let keys = all
+        .take_while(|_| tx.caller_tenant().is_some())
+        .filter(|record| record.expires == NEVER_EXPIRES);
+    let end_of = |key: &str| {
+        tx.registry().credentials.get(key).map(|credential| comparable_expiry(credential.expires))
+    };
+    let all: Vec<_> = keys.map(|record| (end_of(record.key_text()), record.key_text())).collect();
     let unix = tx.request.received_at;
     let is_old = |at: Option<u64>| at.is_some_and(|at| at.saturating_add(RETENTION) <= unix);
-    let recent = all.iter().filter(|it| !is_old(it.0));
-    tx.require_capacity("credentials", recent.map(|it| it.0.is_some_and(|at| at > unix)))?;
-    let oldest = all.iter().filter(|it| is_old(it.0) && all.len() >= RECORDS_MAX).min();
-    Ok(oldest.map(|it| it.1.into()))
+    let recent = all.iter().filter(|entry| !is_old(entry.0));
+    tx.require_capacity("credentials", recent.map(|entry| entry.0.is_some_and(|at| at > unix)))?;
+    let oldest = all.iter().filter(|entry| is_old(entry.0) && all.len() >= RECORDS_MAX).min();
+    Ok(oldest.map(|entry| entry.1.into()))
 }
 
 /// Returns the expiry that a credential gets if the caller asks for `requested`.
@@ -198,7 +203,9 @@ fn extended_expiry(
 
 /// Finds a lapsed revocation. `pico revoke` of 0.1.3 ends one when the token expires.
 fn was_revoked(tx: &Transaction<'_>, id: &str) -> bool {
-    tx.records.iter(Kind::REVOCATION).any(|it| it.value.is_some() && it.key_text().contains(id))
+    tx.records
+        .iter(Kind::REVOCATION)
+        .any(|record| record.value.is_some() && record.key_text().contains(id))
 }
 
 /// Returns an expiry in a form that can be compared.
@@ -207,7 +214,7 @@ fn comparable_expiry(expires: Option<u64>) -> u64 {
 }
 
 fn has_older_node(tx: &Transaction<'_>) -> bool {
-    tx.node.oldest_version.is_some_and(|it| it < [0, 1, 4])
+    tx.node.oldest_version.is_some_and(|version| version < [0, 1, 4])
 }
 
 /// Chooses the ID of a credential. An `Idempotency-Key` determines at least its first 12 digits.
@@ -218,7 +225,7 @@ fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
     let id = key.map_or(random, |key| splitmix64(fnv1a(&[salt.as_bytes(), key].concat())));
     let mut same =
         tx.records.iter_prefix(Kind::CREDENTIAL, format!("{prefix}{:012x}", id >> 16), "");
-    if let Some(id) = same.next().and_then(|it| it.key_text().strip_prefix(&prefix)) {
+    if let Some(id) = same.next().and_then(|record| record.key_text().strip_prefix(&prefix)) {
         let why = format!(
             "this Idempotency-Key has already created the credential {id}, whose token cannot be \
              shown again; if the token was lost, delete the credential and use a new key"
@@ -295,7 +302,7 @@ fn parse_expiry(tx: &Transaction<'_>, body: &mut Body) -> Result<Option<u64>, Er
 
 /// Keeps a tenant from escaping an expiry or a revocation by creating another credential.
 fn inherit_restrictions(tx: &Transaction<'_>, credential: &mut Credential) -> Result<(), Error> {
-    let key = tx.request.caller.principal().and_then(|it| it.credential_key());
+    let key = tx.request.caller.principal().and_then(|holder| holder.credential_key());
     let Some(key) = key else { return Ok(()) };
     let parent = tx.registry().credentials.get(&key).ok_or_else(|| not_found(&key))?;
     credential.expires = credential.expires.into_iter().chain(parent.expires).min();
@@ -346,7 +353,7 @@ fn to_api(
     let scope = credential.effective_scope();
     let Credential { endpoints, plain_names, expires, description, issued, mut created_by, .. } =
         credential;
-    if let Some(creator) = created_by.as_mut().filter(|it| it.role != ActorRole::Tenant)
+    if let Some(creator) = created_by.as_mut().filter(|creator| creator.role != ActorRole::Tenant)
         && tx.caller_tenant().is_some()
     {
         (creator.actor, creator.token_id) = Default::default();
@@ -355,7 +362,7 @@ fn to_api(
     common.warnings.add("unsupported_node", is_unknown.then_some(SCOPE_UNSUPPORTED_MESSAGE));
     let is_ignored = plain_names && has_older_node(tx);
     common.warnings.add("unsupported_node", is_ignored.then_some(PLAIN_NAMES_UNSUPPORTED_MESSAGE));
-    let foreign = endpoints.iter().filter_map(|it| tx.parse_tenant_pattern(tenant, it).err());
+    let foreign = endpoints.iter().filter_map(|text| tx.parse_tenant_pattern(tenant, text).err());
     common.warnings.add(
         "endpoint_not_owned",
         foreign.map(|why| why + ", so the credential does not allow it"),
@@ -365,8 +372,12 @@ fn to_api(
     let revoked = grants::is_revoked(index, tenant, id, issued, now);
     common.warnings.add("revoked", revoked.then_some(REVOKED_MESSAGE));
     for name in index.endpoints_with_prefix(tenant) {
-        let is_allowed =
-            |id| endpoints.iter().flat_map(|it| EndpointPattern::parse(it)).any(|it| it.fits(&id));
+        let is_allowed = |id| {
+            endpoints
+                .iter()
+                .flat_map(|text| EndpointPattern::parse(text))
+                .any(|pattern| pattern.fits(&id))
+        };
         if name.text().parse().is_ok_and(is_allowed)
             && index.revokes(Revoked::Endpoint, name, issued, now)
         {

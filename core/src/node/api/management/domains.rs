@@ -31,7 +31,7 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     };
     let keys = keys.filter(|key| is_visible(tx, key));
     Ok(filter.build_page("domains", keys, |key| {
-        to_api(tx, key).ok().map(|it| (it.status.clone(), json!(it)))
+        to_api(tx, key).ok().map(|domain| (domain.status.clone(), json!(domain)))
     }))
 }
 
@@ -62,17 +62,21 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
         check_wildcard(tx, parent, &endpoint)?;
         current.map_or_else(|| tx.require_feature_support("wildcard domains"), |_| Ok(()))?;
     }
-    let has_same_owner =
-        |key: &str| split_key(key).1.is_none_or(|it| it == owning_tenant(endpoint.as_str()));
-    let kept =
-        if tx.caller_tenant().is_some() { current } else { holder.filter(|it| has_same_owner(it)) };
+    let has_same_owner = |key: &str| {
+        split_key(key).1.is_none_or(|tenant| tenant == owning_tenant(endpoint.as_str()))
+    };
+    let kept = if tx.caller_tenant().is_some() {
+        current
+    } else {
+        holder.filter(|holder| has_same_owner(holder))
+    };
     let key = kept.unwrap_or(&new_key);
     require_movable(tx, key, &endpoint)?;
     assign(tx, key, &endpoint)?;
     // A former holder must not get the name back when this domain is deleted.
     for other in keys.into_iter().filter(|other| *other != key) {
         let entry = read_entry(tx, other);
-        let proven = entry.object.as_ref().and_then(|it| it.claim?.proven);
+        let proven = entry.object.as_ref().and_then(|domain| domain.claim?.proven);
         if proven.is_some() || has_same_owner(other) {
             tx.write_next_version(other, &mut entry.prepare_deletion(), None, NEVER_EXPIRES)?;
         }
@@ -92,7 +96,8 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpoint: &str) {
     // Without a domain, a name under the public URL leads to the endpoint of that name.
     let implied = tx.node.config.endpoint_at(host);
-    let implied = implied.filter(|it| tx.registry().tenant(owning_tenant(it.as_str())).is_some());
+    let implied =
+        implied.filter(|endpoint| tx.registry().tenant(owning_tenant(endpoint.as_str())).is_some());
     let current = tx
         .registry()
         .domains
@@ -115,7 +120,7 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let is_known = tx
         .records
         .record(Kind::DOMAIN, own.as_bytes())
-        .is_some_and(|it| it.expires == NEVER_EXPIRES);
+        .is_some_and(|record| record.expires == NEVER_EXPIRES);
     let mut claims = tx.records.iter_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
     let was_claimed = tx.caller_tenant().is_none() && claims.next().is_some();
     drop(claims);
@@ -184,15 +189,15 @@ fn visible_keys<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
 
 fn is_visible(tx: &Transaction<'_>, key: &str) -> bool {
     let endpoint = tx.index.domains.endpoint(key).map(EndpointId::as_str);
-    endpoint.is_some_and(|it| {
-        tx.caller_tenant() == Some(owning_tenant(it)) || tx.require_owner(it).is_ok()
+    endpoint.is_some_and(|endpoint| {
+        tx.caller_tenant() == Some(owning_tenant(endpoint)) || tx.require_owner(endpoint).is_ok()
     })
 }
 
 /// Returns an entry, without its object if that belonged to a deleted tenant.
 fn read_entry(tx: &Transaction<'_>, key: &str) -> Entry<Domain> {
     let mut entry = Entry::<Domain>::read(tx.records, key);
-    entry.object.take_if(|it| it.epoch < tx.owner_epoch(&it.endpoint));
+    entry.object.take_if(|domain| domain.epoch < tx.owner_epoch(&domain.endpoint));
     entry
 }
 
@@ -253,12 +258,13 @@ pub(super) fn check_wildcard(
     endpoint: &EndpointId,
 ) -> Result<(), Error> {
     let public = tx.node.config.public_url.as_ref();
-    if public.is_some_and(|it| it.bare_host().eq_ignore_ascii_case(parent)) {
+    if public.is_some_and(|url| url.bare_host().eq_ignore_ascii_case(parent)) {
         return Err(Error::invalid("name", "this wildcard would match all endpoints"));
     }
     let implied = tx.node.config.endpoint_at(parent);
-    let tenant = implied.and_then(|it| tx.registry().tenant_of(it.as_str().rsplit('.').next()?));
-    match tenant.filter(|it| **it != *owning_tenant(endpoint.as_str())) {
+    let tenant =
+        implied.and_then(|endpoint| tx.registry().tenant_of(endpoint.as_str().rsplit('.').next()?));
+    match tenant.filter(|tenant| **tenant != *owning_tenant(endpoint.as_str())) {
         Some(name) => Err(Error::conflict(format!("{parent} belongs to the tenant {name}"))),
         None => Ok(()),
     }
@@ -273,7 +279,9 @@ fn assign(tx: &mut Transaction<'_>, key: &str, endpoint: &EndpointId) -> Result<
             tx.require_on_all_nodes(Kind::DOMAIN, key);
             return Ok(());
         }
-        Some(old) => old.claim.map(|it| Claim { revision: it.revision.saturating_add(1), ..it }),
+        Some(old) => {
+            old.claim.map(|claim| Claim { revision: claim.revision.saturating_add(1), ..claim })
+        }
         None => split_key(key).1.map(|_| Claim::default()),
     };
     let domain = Domain { endpoint: endpoint.into(), epoch: tx.owner_epoch(endpoint), claim };
@@ -310,7 +318,9 @@ fn to_api(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
             name: DnsStatus::read(tx.records, host),
             challenge: DnsStatus::read(tx.records, &challenge_status_name(host)),
         },
-        Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => DomainState::Blocked,
+        Some(claim) if holder.is_some() && (claim.blocked || claim.proven.is_some()) => {
+            DomainState::Blocked
+        }
         Some(_) => DomainState::Unproven,
     };
     let status = tx.domain_checker.status(

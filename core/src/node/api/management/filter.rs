@@ -24,7 +24,7 @@ impl Filter {
     ) -> Result<Self, Error> {
         let prefix = parameters.take("prefix").unwrap_or_default().to_ascii_lowercase();
         let state = parameters.take("state");
-        if state.as_deref().is_some_and(|it| !states.contains(&it)) {
+        if state.as_deref().is_some_and(|state| !states.contains(&state)) {
             let why = format!("parameter state must be one of [{}]", states.join(", "));
             return Err(Error::from_reason(Reason::InvalidQuery, why).with_detail("field", "state"));
         }
@@ -37,7 +37,7 @@ impl Filter {
         states: &[&str],
     ) -> Result<Self, Error> {
         let mut parameters = tx.parameters()?;
-        let endpoint = parameters.take("endpoint").map(|it| it.to_ascii_lowercase());
+        let endpoint = parameters.take("endpoint").map(|name| name.to_ascii_lowercase());
         Ok(Self { endpoint, ..Self::parse(tx, parameters, states)? })
     }
 

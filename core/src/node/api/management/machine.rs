@@ -166,13 +166,14 @@ impl Management {
             }
             // A repeated request waits too, because the first one may not have been stored.
             Ok(mut output) => {
-                let is_about_nodes = required_records.iter().any(|it| it.kind == Kind::DEPARTURE);
+                let is_about_nodes =
+                    required_records.iter().any(|record| record.kind == Kind::DEPARTURE);
                 self.has_complete_copy |= !written.is_empty();
                 written.extend(
-                    audit_entry.and_then(|it| self.audit(request, node.config, it, records)),
+                    audit_entry.and_then(|entry| self.audit(request, node.config, entry, records)),
                 );
-                if written.iter().any(|it| it.kind.is_managed_object())
-                    && node.oldest_version.is_some_and(|it| it < WRITE_LOCK_SINCE)
+                if written.iter().any(|record| record.kind.is_managed_object())
+                    && node.oldest_version.is_some_and(|version| version < WRITE_LOCK_SINCE)
                 {
                     output.add_warning("unsupported_node", UNORDERED_MESSAGE);
                 }
@@ -203,7 +204,7 @@ impl Management {
     ) -> Option<Record> {
         (change.time, change.node) = (request.received_at, config.node_id.clone());
         change.role = request.caller.role();
-        if let Some(grant) = request.caller.principal().map(|it| &it.grant) {
+        if let Some(grant) = request.caller.principal().map(|holder| &holder.grant) {
             change.actor.clone_from(&grant.name);
             change.token_id.extend(grant.id.as_ref().map(|id| id.without_issuer().text()));
         }
@@ -226,8 +227,10 @@ impl Management {
         let all =
             records.iter_prefix(Kind::CREDENTIAL, credential_prefix(owning_tenant(&name)), "");
         let is_missed = |key: &&str| {
-            let credential = self.registry().credentials.get(key).filter(|it| it.issued > at);
-            credential.is_some_and(|it| grants::matches_revocation(revocation, key, it))
+            let credential =
+                self.registry().credentials.get(key).filter(|credential| credential.issued > at);
+            credential
+                .is_some_and(|credential| grants::matches_revocation(revocation, key, credential))
         };
         let keys: Vec<String> =
             all.map(Record::key_text).filter(is_missed).map(Into::into).collect();

@@ -58,7 +58,8 @@ impl Command {
         query: &str,
     ) -> Self {
         let mut head = head.clone();
-        head.fields.retain(|name, _| HEADERS.iter().any(|it| name.eq_ignore_ascii_case(it)));
+        head.fields
+            .retain(|name, _| HEADERS.iter().any(|header| name.eq_ignore_ascii_case(header)));
         Self { handler, head, path_params, query: query.into() }
     }
 

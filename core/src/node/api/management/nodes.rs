@@ -38,8 +38,11 @@ pub(in crate::node) fn forget(tx: &mut Transaction<'_>) -> Result<Output, Error>
 }
 
 fn is_live(tx: &Transaction<'_>, name: &str) -> bool {
-    let mut members = tx.node.gossip.into_iter().flat_map(|it| it.members().chain([it.me()]));
-    members.any(|it| it.state.is_live() && (it.id.as_str() == name || it.addr.to_string() == name))
+    let mut members =
+        tx.node.gossip.into_iter().flat_map(|gossip| gossip.members().chain([gossip.me()]));
+    members.any(|member| {
+        member.state.is_live() && (member.id.as_str() == name || member.addr.to_string() == name)
+    })
 }
 
 fn not_missing<'a>(name: &str, missing: impl Iterator<Item = &'a MissingNode>) -> Error {

@@ -54,7 +54,7 @@ impl Output {
 
     pub(in crate::node) fn has_warning(&self, code: &str) -> bool {
         let codes = self.fields.get("warning_codes").and_then(Value::as_array);
-        codes.is_some_and(|all| all.iter().any(|it| it == code))
+        codes.is_some_and(|all| all.iter().any(|known| known == code))
     }
 
     /// Adds the warnings whose codes the response does not have yet.
@@ -161,7 +161,7 @@ impl From<Error> for Output {
     fn from(Error { status, code, message, details, .. }: Error) -> Self {
         let json = json!({ "error": message, "code": code, "request_id": "" });
         let mut output = Self { status, ..Self::new(&json) };
-        output.fields.extend(details.into_iter().map(|(key, it)| (key.into(), it.into())));
+        output.fields.extend(details.into_iter().map(|(key, value)| (key.into(), value.into())));
         output
     }
 }

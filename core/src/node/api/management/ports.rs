@@ -26,7 +26,7 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let is_listed = |number| {
         is_assigned(tx, number)
             && tenant.is_none_or(|_| {
-                reservation(tx, number).and_then(|it| it.tenant.as_deref()) == tenant
+                reservation(tx, number).and_then(|reserved| reserved.tenant.as_deref()) == tenant
             })
     };
     let keys = tx
@@ -49,7 +49,8 @@ pub(in crate::node) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.parameters()?.reject_unknown()?;
     let mut body = tx.body(&())?;
-    let given = body.take_positive("port", u16::MAX.into())?.and_then(|it| u16::try_from(it).ok());
+    let given =
+        body.take_positive("port", u16::MAX.into())?.and_then(|number| u16::try_from(number).ok());
     let mut assignment = Assignment::parse(tx, body)?;
     let number = given.map_or_else(|| choose_port(tx, &assignment.target), Ok)?;
     let (target, current) = (&mut assignment.target, current_target(tx, number));
@@ -77,10 +78,11 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
         return Err(not_found(number));
     }
     tx.check_preconditions(&visible_entry(tx, number))?;
-    let fields =
-        current.map(|it| json!({ "endpoint": it.endpoint, "protocols": protocol_names(it) }));
+    let fields = current
+        .map(|target| json!({ "endpoint": target.endpoint, "protocols": protocol_names(target) }));
     let mut body = tx.body(&fields)?;
-    if body.take_positive("port", u16::MAX.into())?.is_some_and(|it| it != u64::from(number)) {
+    if body.take_positive("port", u16::MAX.into())?.is_some_and(|given| given != u64::from(number))
+    {
         return Err(Error::invalid("port", "expected the same number as in the path"));
     }
     let assignment = Assignment::parse(tx, body)?;
@@ -91,7 +93,7 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let number = port_from_path(tx)?;
     let (mut entry, own) = (read_entry(tx, number), reservation(tx, number));
     let is_known = tx.caller_tenant().is_none() && entry.updated > 0 && own.is_none();
-    if !is_known && !own.is_some_and(|it| it.used) {
+    if !is_known && !own.is_some_and(|reserved| reserved.used) {
         return Err(not_found(number));
     }
     let disconnects = wants_disconnect(tx)?;
@@ -136,7 +138,8 @@ pub(in crate::node) fn mark_bind_failure<'a>(
     failures: impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)>,
 ) {
     let number = output.fields.get("port").and_then(Value::as_u64);
-    if let Some(why) = number.and_then(|it| bind_failure_message(u16::try_from(it).ok()?, failures))
+    if let Some(why) =
+        number.and_then(|number| bind_failure_message(u16::try_from(number).ok()?, failures))
     {
         output.fields.extend([("status".into(), "failed".into()), ("message".into(), why.into())]);
     }
@@ -148,8 +151,9 @@ pub(in crate::node) fn live_bind_failures<'a>(
     ports: &'a PortIndex,
     (me, peers): (&'a str, Option<&'a Peers>),
 ) -> impl Iterator<Item = (&'a str, &'a str, &'a BTreeSet<u16>)> {
-    let is_live =
-        move |id: &str| id == me || peers.is_some_and(|it| it.values().any(|it| it.id == id));
+    let is_live = move |id: &str| {
+        id == me || peers.is_some_and(|peers| peers.values().any(|peer| peer.id == id))
+    };
     let nodes = ports.bind_failures.iter().filter(move |(node, _)| is_live(node));
     nodes
         .flat_map(|(node, all)| all.iter().map(|(why, ports)| (node.as_str(), why.as_str(), ports)))
@@ -162,16 +166,16 @@ impl Assignment {
         let protocols = body.take_list_or("protocols", INVALID_PROTOCOLS_MESSAGE)?;
         let force = body.take("force", "true or false")?.unwrap_or(false);
         body.reject_unknown(&["tenant", "urls", "status", "message"])?;
-        let key = text.and_then(|it| RouteKey::new(Protocol::Tcp, it.parse().ok()?).ok());
+        let key = text.and_then(|text| RouteKey::new(Protocol::Tcp, text.parse().ok()?).ok());
         let key = key.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
-        if protocols.iter().any(|it| it != "tcp" && it != "udp") {
+        if protocols.iter().any(|protocol| protocol != "tcp" && protocol != "udp") {
             return Err(Error::invalid("protocols", INVALID_PROTOCOLS_MESSAGE));
         }
         tx.require_owner(key.id.as_str())?;
         if force {
             tx.require_operator()?;
         }
-        let has = |name: &str| protocols.iter().any(|it| it == name);
+        let has = |name: &str| protocols.iter().any(|protocol| protocol == name);
         let (tcp, udp) = (has("tcp") || protocols.is_empty(), has("udp"));
         Ok(Self { target: Target { endpoint: key.id.as_str().into(), tcp, udp }, force })
     }
@@ -182,19 +186,19 @@ impl Assignment {
 fn choose_port(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
     let open = tx.registry().ports_by_endpoint.get(&target.endpoint).into_iter().flatten();
     let open = open.filter_map(|number| Some((*number, current_target(tx, *number)?)));
-    let lacks = |it: &Target| target.tcp && !it.tcp || target.udp && !it.udp;
-    if let Some((number, _)) = open.min_by_key(|(_, it)| lacks(it)) {
+    let lacks = |existing: &Target| target.tcp && !existing.tcp || target.udp && !existing.udp;
+    if let Some((number, _)) = open.min_by_key(|(_, existing)| lacks(existing)) {
         return Ok(number);
     }
     let range = &reservations::port_range(tx)?.numbers;
     let tenant = owning_tenant(tx, target);
     let own: Vec<_> =
-        tenant.iter().flat_map(|it| tx.index.ports.reserved_for(it, tx.registry())).collect();
+        tenant.iter().flat_map(|name| tx.index.ports.reserved_for(name, tx.registry())).collect();
     let mut idle: Vec<_> =
-        own.iter().filter(|(n, it)| it.target.is_none() && range.contains(n)).collect();
+        own.iter().filter(|(n, reserved)| reserved.target.is_none() && range.contains(n)).collect();
     // The clients of a deleted port should not reach the tenant's next service.
-    if idle.iter().any(|(_, it)| !it.used) {
-        idle.retain(|(_, it)| !it.used);
+    if idle.iter().any(|(_, reserved)| !reserved.used) {
+        idle.retain(|(_, reserved)| !reserved.used);
     }
     let choices = match (tx.caller_tenant(), own.len()) {
         _ if !idle.is_empty() => idle.iter().map(|(number, _)| *number).collect(),
@@ -237,14 +241,14 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
     }
     let (tenant, mut entry) = (owning_tenant(tx, &target), read_entry(tx, number));
     // A name without a tenant can belong to anybody, so only its own port is certain to be its own.
-    let is_same = tenant.is_none() && old.is_some_and(|it| it.endpoint == target.endpoint);
-    let kept =
-        reservation(tx, number).filter(|it| is_same || tenant.is_some() && it.tenant == tenant);
+    let is_same = tenant.is_none() && old.is_some_and(|old| old.endpoint == target.endpoint);
+    let kept = reservation(tx, number)
+        .filter(|reserved| is_same || tenant.is_some() && reserved.tenant == tenant);
     if kept.is_none() {
         require_available(tx, number, force)?;
     }
-    let tenant = kept.map_or(tenant, |it| it.tenant.clone());
-    let epoch = tenant.as_deref().map_or(0, |it| tx.owner_epoch(it));
+    let tenant = kept.map_or(tenant, |reserved| reserved.tenant.clone());
+    let epoch = tenant.as_deref().map_or(0, |name| tx.owner_epoch(name));
     let name_epoch = tx.owner_epoch(&target.endpoint);
     let port = PublicPort::Reserved(Reservation {
         tenant,
@@ -292,8 +296,8 @@ fn save(
     port: Option<PublicPort>,
     action: &str,
 ) -> Result<(), Error> {
-    let [old, new] = [&entry.object, &port].map(|it| match it {
-        Some(PublicPort::Reserved(it)) => (it.tenant.clone(), it.target.clone()),
+    let [old, new] = [&entry.object, &port].map(|port| match port {
+        Some(PublicPort::Reserved(port)) => (port.tenant.clone(), port.target.clone()),
         Some(PublicPort::Free | PublicPort::Contested) | None => (None, None),
     });
     let tenant = if port.is_some() { new.0 } else { old.0 };
@@ -306,7 +310,7 @@ fn save(
             ]
         };
         let fields = old.1.zip(new.1).filter(|_| action == "update").into_iter().flat_map(differs);
-        change.fields = fields.filter(|it| it.1).map(|it| it.0.into()).collect();
+        change.fields = fields.filter(|field| field.1).map(|field| field.0.into()).collect();
         (change.action, change.object) = (action.into(), format!("port {number}"));
         change.tenant = tenant;
     }
@@ -314,7 +318,7 @@ fn save(
 }
 
 fn port_from_path(tx: &Transaction<'_>) -> Result<u16, Error> {
-    let number = tx.path_param(0).parse().ok().filter(|it| *it > 0);
+    let number = tx.path_param(0).parse().ok().filter(|number| *number > 0);
     number.ok_or_else(|| Error::invalid("port", "expected a number from 1 to 65535"))
 }
 
@@ -327,7 +331,9 @@ fn owning_tenant(tx: &Transaction<'_>, target: &Target) -> Option<String> {
 /// Returns a port's reservation, if the caller may see it.
 fn reservation<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Reservation> {
     let found = tx.index.ports.reservation(number, tx.registry());
-    found.filter(|it| tx.caller_tenant().is_none_or(|name| it.tenant.as_deref() == Some(name)))
+    found.filter(|reserved| {
+        tx.caller_tenant().is_none_or(|name| reserved.tenant.as_deref() == Some(name))
+    })
 }
 
 fn current_target<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Target> {
@@ -353,7 +359,7 @@ fn read_entry(tx: &Transaction<'_>, number: u16) -> Entry<PublicPort> {
 }
 
 fn protocol_names(target: &Target) -> Vec<String> {
-    target.protocols().map(|it| it.name().into()).collect()
+    target.protocols().map(|protocol| protocol.name().into()).collect()
 }
 
 fn not_found(number: u16) -> Error {
@@ -362,14 +368,15 @@ fn not_found(number: u16) -> Error {
 
 fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port {
     let mut view = api::Port { port, common: common_fields(&entry), ..api::Port::default() };
-    view.tenant = reservation(tx, port).and_then(|it| it.tenant.clone());
+    view.tenant = reservation(tx, port).and_then(|reserved| reserved.tenant.clone());
     let mut problem = Some(CONFLICT_MESSAGE.into());
     if let Some(PublicPort::Reserved(reservation)) = entry.object
         && let Some(target) = &reservation.target
         && let Ok(id) = target.endpoint.parse::<EndpointId>()
     {
         let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::for_all_protocols(&id));
-        let keys = keys.iter().filter(|key| target.protocols().any(|it| it == key.protocol));
+        let keys =
+            keys.iter().filter(|key| target.protocols().any(|protocol| protocol == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
         problem = unreachable_reason(tx, port, &reservation, &id);
         (view.protocols, view.endpoint) = (protocol_names(target), Some(target.endpoint.clone()));

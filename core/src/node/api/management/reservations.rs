@@ -48,12 +48,13 @@ impl Resize {
             writes.extend(
                 choose_free_ports(tx, requested_count - own.len())?
                     .into_iter()
-                    .map(|it| (it, Some(port.clone()))),
+                    .map(|number| (number, Some(port.clone()))),
             );
             numbers.extend(writes.iter().map(|(number, _)| *number));
         }
-        let mut idle: Vec<_> = own.iter().rev().filter(|(_, it)| it.target.is_none()).collect();
-        idle.sort_by_key(|(_, it)| it.used);
+        let mut idle: Vec<_> =
+            own.iter().rev().filter(|(_, reserved)| reserved.target.is_none()).collect();
+        idle.sort_by_key(|(_, reserved)| reserved.used);
         for (number, reservation) in
             idle.into_iter().take(own.len().saturating_sub(requested_count))
         {
@@ -120,12 +121,13 @@ fn choose_free_ports(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>,
     let first = port_range(tx)?.pool().first().copied().unwrap_or_default();
     let mut free = free_ports(tx)?;
     tx.require_feature_support("public ports")?;
-    let is_run =
-        |it: &&[u16]| it.first().zip(it.last()).is_some_and(|(a, b)| usize::from(b - a) < count);
+    let is_run = |numbers: &&[u16]| {
+        numbers.first().zip(numbers.last()).is_some_and(|(a, b)| usize::from(b - a) < count)
+    };
     let mut runs: Vec<_> = free.windows(count).filter(is_run).collect();
     // Aligned blocks leave no gaps that are too small for the next tenant.
     let is_aligned =
-        |run: &&[u16]| run.first().is_some_and(|it| usize::from(it - first) % count == 0);
+        |run: &&[u16]| run.first().is_some_and(|start| usize::from(start - first) % count == 0);
     if runs.iter().any(is_aligned) {
         runs.retain(is_aligned);
     }

@@ -59,8 +59,8 @@ pub(super) fn verify_page(tx: &Transaction<'_>, page: &BackupPage) -> Result<Vec
         let (field, why) = why.split_once(": ").unwrap_or(("body", why));
         Error::invalid(field, why)
     })?;
-    let is_wildcard = |it: &Record| it.kind == Kind::DOMAIN && it.key.starts_with(b"*");
-    if records.iter().any(|it| it.kind == Kind::PORT || is_wildcard(it)) {
+    let is_wildcard = |record: &Record| record.kind == Kind::DOMAIN && record.key.starts_with(b"*");
+    if records.iter().any(|record| record.kind == Kind::PORT || is_wildcard(record)) {
         tx.require_feature_support("public ports and wildcard domains")?;
     } else if records.iter().any(|record| record.kind.is_managed_object()) {
         tx.require_object_support()?;
@@ -77,8 +77,8 @@ impl Restore<'_, '_> {
         if is_kept && saved.object.is_some() && saved.generation >= own.generation {
             self.merged_tenants.push(name.into());
             // The backup's credentials must not escape their suspension.
-            if saved.object.as_ref().is_some_and(|it| it.suspended)
-                && let Some(tenant) = own.object.as_mut().filter(|it| !it.suspended)
+            if saved.object.as_ref().is_some_and(|tenant| tenant.suspended)
+                && let Some(tenant) = own.object.as_mut().filter(|tenant| !tenant.suspended)
             {
                 (tenant.suspended, own.etag) = (true, None);
                 self.rewrite(record, own.clone())?;
@@ -112,24 +112,29 @@ impl Restore<'_, '_> {
         owned.extend(tenant_rule_records(records, name, "").cloned());
         owned.extend(records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "").cloned());
         let ports = self.tx.index.ports.reserved_for(name, self.tx.registry());
-        let ports = ports.filter_map(|it| records.record(Kind::PORT, port::key(it.0).as_bytes()));
+        let ports = ports
+            .filter_map(|reserved| records.record(Kind::PORT, port::key(reserved.0).as_bytes()));
         owned.extend(ports.cloned());
         for record in &owned {
             match record.kind {
                 Kind::CREDENTIAL => {
-                    self.move_object_to_epoch::<Credential>(record, from, saved, |it| {
-                        Some(&mut it.generation)
+                    self.move_object_to_epoch::<Credential>(record, from, saved, |entry| {
+                        Some(&mut entry.generation)
                     })
                 }
-                Kind::RULE => self.move_object_to_epoch::<RuleKeys>(record, from, saved, |it| {
-                    Some(&mut it.generation)
+                Kind::RULE => self.move_object_to_epoch::<RuleKeys>(record, from, saved, |entry| {
+                    Some(&mut entry.generation)
                 }),
-                Kind::PORT => self.move_object_to_epoch::<PublicPort>(record, from, saved, |it| {
-                    let Some(PublicPort::Reserved(it)) = &mut it.object else { return None };
-                    Some(&mut it.epoch)
-                }),
-                _ => self.move_object_to_epoch::<Domain>(record, from, saved, |it| {
-                    Some(&mut it.object.as_mut()?.epoch)
+                Kind::PORT => {
+                    self.move_object_to_epoch::<PublicPort>(record, from, saved, |entry| {
+                        let Some(PublicPort::Reserved(entry)) = &mut entry.object else {
+                            return None;
+                        };
+                        Some(&mut entry.epoch)
+                    })
+                }
+                _ => self.move_object_to_epoch::<Domain>(record, from, saved, |entry| {
+                    Some(&mut entry.object.as_mut()?.epoch)
                 }),
             }?;
         }
@@ -145,7 +150,7 @@ impl Restore<'_, '_> {
     ) -> Result<(), WriteError> {
         let mut entry = Entry::<T>::read(self.tx.records, record.key_text());
         let is_later = entry.object.is_some() && entry.created > tenant.deleted.min(tenant.updated);
-        let Some(epoch) = epoch(&mut entry).filter(|it| is_later && **it == from) else {
+        let Some(epoch) = epoch(&mut entry).filter(|epoch| is_later && **epoch == from) else {
             return Ok(());
         };
         *epoch = tenant.generation;
@@ -167,9 +172,12 @@ impl Restore<'_, '_> {
     fn merge_domain(&mut self, record: &Record) -> Result<(), WriteError> {
         let (key, index) = (record.key_text(), self.tx.index);
         let (host, _) = split_key(key);
-        if let Some(holder) = index.domains.routing_entry_key(host).filter(|it| *it != key)
+        if let Some(holder) = index.domains.routing_entry_key(host).filter(|holder| *holder != key)
             && let Some(saved) = Entry::<Domain>::decode(record)
-            && saved.object.as_ref().is_some_and(|it| it.claim.is_none_or(|it| it.proven.is_some()))
+            && saved
+                .object
+                .as_ref()
+                .is_some_and(|domain| domain.claim.is_none_or(|claim| claim.proven.is_some()))
             && self.tx.records.record(Kind::DOMAIN, &record.key).is_none()
             && Entry::<Domain>::read(self.tx.records, holder).is_recreation_of(&saved)
         {
@@ -183,11 +191,11 @@ impl Restore<'_, '_> {
     /// replacement server has reserved. If both are used, they merge like the sides of a partition.
     fn merge_port(&mut self, record: &Record) -> Result<(), WriteError> {
         let own = Entry::<PublicPort>::read(self.tx.records, record.key_text());
-        let saved = Entry::<PublicPort>::decode(record).filter(|it| own.is_unrelated_to(it));
+        let saved = Entry::<PublicPort>::decode(record).filter(|saved| own.is_unrelated_to(saved));
         self.merge_record(record)?;
         let Some(saved) = saved.filter(|_| own.object.is_some()) else { return Ok(()) };
         let is_used =
-            |it: &Entry<PublicPort>| it.object.as_ref().is_none_or(PublicPort::was_ever_used);
+            |entry: &Entry<PublicPort>| entry.object.as_ref().is_none_or(PublicPort::was_ever_used);
         let merged = Entry::<PublicPort>::read(self.tx.records, record.key_text());
         let object = match (is_used(&own), is_used(&saved)) {
             (true, true) => merged.object.clone(),
@@ -211,7 +219,9 @@ impl Restore<'_, '_> {
                 T::KIND == Kind::RULE && tenant.object.is_some() && tenant.created <= saved.updated
             }
         };
-        if Entry::decode(record).is_some_and(|it| own.is_recreation_of(&it) && !is_void(&it)) {
+        if Entry::decode(record)
+            .is_some_and(|saved| own.is_recreation_of(&saved) && !is_void(&saved))
+        {
             self.kept_objects.push(format!("{} {key}", T::NAME));
             return Ok(());
         }
@@ -240,10 +250,10 @@ impl Restore<'_, '_> {
     /// Merges a record as if another node had sent it. Returns whether that has changed the value.
     fn import_record(&mut self, record: &Record) -> Result<bool, WriteError> {
         let Transaction { records, written_records: written, .. } = &mut *self.tx;
-        let before = records.record(record.kind, &record.key).map(|it| it.value.clone());
+        let before = records.record(record.kind, &record.key).map(|stored| stored.value.clone());
         records.merge_from_backup(record.clone())?;
         let after = records.record(record.kind, &record.key);
-        let changed = after.filter(|it| before.as_ref() != Some(&it.value));
+        let changed = after.filter(|stored| before.as_ref() != Some(&stored.value));
         written.extend(changed.cloned());
         Ok(changed.is_some())
     }

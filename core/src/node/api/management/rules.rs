@@ -55,7 +55,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
         return Err(Error::invalid("body", "expected a JSON object with the keys of the rule"));
     }
     body.take_path_field("endpoint", key)?;
-    let known = entry.object.as_ref().map(|it| it.users.clone()).unwrap_or_default();
+    let known = entry.object.as_ref().map(|rule| rule.users.clone()).unwrap_or_default();
     let (users, omitted) = users::take(&mut body, &known, tx.is_patch())?;
     let mut rule = parse(body, users, entry.object.as_ref())?;
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
@@ -67,7 +67,9 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     rule_effects::reject_ignored_credentials(tx, &pattern, old, &rule)?;
     // A node closes an endpoint whose rule has an unknown key.
     let is_unknown = |key: &&Key| {
-        tx.node.oldest_version.is_some_and(|it| it.max(RULES_MIN_VERSION) < key.since_version)
+        tx.node
+            .oldest_version
+            .is_some_and(|version| version.max(RULES_MIN_VERSION) < key.since_version)
     };
     // A stored key must not prevent other changes, such as the removal of a user.
     let is_added = |key: &&Key| key.is_set(&rule) && !old.is_some_and(|old| key.is_set(old));
@@ -136,10 +138,10 @@ fn require_capacity(tx: &Transaction<'_>, key: &str) -> Result<(), Error> {
 
 /// Returns the endpoint in the path, if the caller may manage it.
 fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
-    let pattern = EndpointPattern::parse(tx.path_param(0)).ok().filter(|it| {
-        let text = it.as_str();
+    let pattern = EndpointPattern::parse(tx.path_param(0)).ok().filter(|pattern| {
+        let text = pattern.as_str();
         !text.starts_with('~')
-            && (it.is_single() || text.strip_suffix("-*") == Some(owning_tenant(text)))
+            && (pattern.is_single() || text.strip_suffix("-*") == Some(owning_tenant(text)))
     });
     let why = "expected an endpoint ID such as acme-api, or a pattern of the form acme-*";
     let pattern = pattern.ok_or_else(|| Error::invalid("endpoint", why))?;
@@ -179,12 +181,12 @@ fn parse(
         let items = match key.placeholder() {
             Some(_) => body.take_list_or(key.name, key.empty_list_error())?,
             None => Vec::from_iter(
-                body.take(key.name, "true or false")?.map(|it: bool| format!("{it}")),
+                body.take(key.name, "true or false")?.map(|value: bool| format!("{value}")),
             ),
         };
         for item in items {
             // A client that changes one key sends the others back.
-            let is_stored = stored.is_some_and(|all| all.iter().any(|it| *it == item));
+            let is_stored = stored.is_some_and(|all| all.iter().any(|known| *known == item));
             let read = if is_stored { Key::set_lenient } else { Key::set };
             read(key, &mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
         }
@@ -200,7 +202,7 @@ fn patch_base_fields(
     entry: &Entry<RuleKeys>,
 ) -> Result<Map<String, Value>, Error> {
     let (mut current, patch) = (to_api(tx, key, entry.clone())?, Body::parse(&tx.request.body)?);
-    if ["users", "allow"].into_iter().any(|it| patch.is_null(it) && current.contains_key(it)) {
+    if ["users", "allow"].into_iter().any(|key| patch.is_null(key) && current.contains_key(key)) {
         current.remove("access");
     }
     Ok(current)
@@ -236,7 +238,9 @@ fn to_api(
     let override_warning = rules.describe_override(key);
     let overridden = override_warning.is_some();
     common.warnings.add("rule_overridden", override_warning);
-    common.warnings.add("rule_gap", active.filter(|_| !overridden).and_then(|it| rules.gaps(&it)));
+    common
+        .warnings
+        .add("rule_gap", active.filter(|_| !overridden).and_then(|rule| rules.gaps(&rule)));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER_MESSAGE));
     common.warnings.add("suspicious_value", KEYS.iter().flat_map(|key| key.warnings(&mut rule)));

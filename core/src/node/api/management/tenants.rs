@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 
 pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let mut parameters = tx.parameters()?;
-    let pair = |it: &str| it.split_once('=').map(|(key, it)| [key, it].map(String::from));
+    let pair = |text: &str| text.split_once('=').map(|(key, value)| [key, value].map(String::from));
     let wanted = parameters.take_with("metadata", pair)?;
     let filter = Filter::parse(tx, parameters, &["active", "suspended"])?;
     let listing = &filter.page_request;
@@ -63,7 +63,8 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     body.take_path_field("name", &name)?;
     // Repeating the request that created a tenant must not lift a later suspension.
     let suspended = body.take("suspended", "true or false")?;
-    let suspended = suspended.or(entry.object.as_ref().map(|it| it.suspended)).unwrap_or(false);
+    let suspended =
+        suspended.or(entry.object.as_ref().map(|tenant| tenant.suspended)).unwrap_or(false);
     let metadata: Map<_, _> = body.take("metadata", "an object")?.unwrap_or_default();
     let mut given = body.take_object("limits")?;
     let limits = TenantLimits {
@@ -79,15 +80,18 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
         let why = format!("expected at most {METADATA_MAX_BYTES} bytes of JSON");
         return Err(Error::invalid("metadata", why));
     }
-    let is_changed = entry.object.as_ref().is_none_or(|it| it.metadata != metadata);
+    let is_changed = entry.object.as_ref().is_none_or(|tenant| tenant.metadata != metadata);
     if is_changed && is_too_deep(&metadata) {
         return Err(Error::invalid(
             "metadata",
             format!("expected at most {METADATA_DEPTH_MAX} levels"),
         ));
     }
-    let is_huge = |it: &Value, _| it.is_f64() && it.as_f64().is_some_and(|it| it.abs() > 9e18);
-    let is_rounded = is_changed && metadata.values().any(|it| any_nested_value(it, 1, is_huge));
+    let is_huge = |value: &Value, _| {
+        value.is_f64() && value.as_f64().is_some_and(|number| number.abs() > 9e18)
+    };
+    let is_rounded =
+        is_changed && metadata.values().any(|value| any_nested_value(value, 1, is_huge));
     let takeover = is_new.then(|| Takeover::find(tx, &name));
     let ports = Resize::plan(tx, &name, ports)?;
     if let Some(takeover) = &takeover {
@@ -118,14 +122,15 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 }
 
 fn is_too_deep(metadata: &Map<String, Value>) -> bool {
-    metadata.values().any(|it| any_nested_value(it, 1, |_, depth| depth > METADATA_DEPTH_MAX))
+    metadata.values().any(|value| any_nested_value(value, 1, |_, depth| depth > METADATA_DEPTH_MAX))
 }
 
 /// Returns whether `value`, which is at `depth`, or a value within it passes `test`.
 fn any_nested_value(value: &Value, depth: usize, test: fn(&Value, usize) -> bool) -> bool {
     let items = value.as_array().into_iter().flatten();
     let fields = value.as_object().into_iter().flat_map(Map::values);
-    test(value, depth) || items.chain(fields).any(|it| any_nested_value(it, depth + 1, test))
+    test(value, depth)
+        || items.chain(fields).any(|nested| any_nested_value(nested, depth + 1, test))
 }
 
 pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {

@@ -107,7 +107,7 @@ impl<'a> Transaction<'a> {
         let (name, all) = (owning_tenant(endpoint), self.registry());
         let is_delegated = all.is_plain(endpoint) && !self.plain_name_holders().is_empty();
         let is_mistake = all.tenant(name).is_none() && !is_delegated;
-        if is_mistake && all.tenants.iter().any(|(_, it)| it.exists) {
+        if is_mistake && all.tenants.iter().any(|(_, tenant)| tenant.exists) {
             let text = format!("no tenant owns {endpoint}; check the spelling of {name}");
             output.add_warning("unknown_tenant", &text);
         }
@@ -146,10 +146,13 @@ impl<'a> Transaction<'a> {
         text: &str,
     ) -> Result<EndpointPattern, String> {
         let own: Vec<_> =
-            default_endpoints(name).iter().flat_map(|it| EndpointPattern::parse(it)).collect();
-        let pattern = EndpointPattern::parse(text).ok().filter(|it| it.is_within(&own, false));
+            default_endpoints(name).iter().flat_map(|own| EndpointPattern::parse(own)).collect();
+        let pattern =
+            EndpointPattern::parse(text).ok().filter(|pattern| pattern.is_within(&own, false));
         match pattern {
-            Some(it) if it.is_within(&own, self.node.config.public_url.is_some()) => Ok(it),
+            Some(pattern) if pattern.is_within(&own, self.node.config.public_url.is_some()) => {
+                Ok(pattern)
+            }
             Some(_) => Err(format!("{text:?} is a subdomain of a name that {name} does not own")),
             None if text.contains(['-', '.', '*']) || self.has_plain_names() => {
                 Err(format!("{name} owns only {name} and {name}-*, not {text:?}"))
@@ -186,7 +189,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns whether a live node predates public ports and wildcard domains.
     pub(super) fn has_older_node(&self) -> bool {
-        self.node.oldest_version.is_some_and(|it| it < PORTS_MIN_VERSION)
+        self.node.oldest_version.is_some_and(|version| version < PORTS_MIN_VERSION)
     }
 
     /// Fails unless all nodes support `feature`, which is public ports or wildcard domains.
@@ -212,7 +215,8 @@ impl<'a> Transaction<'a> {
         if self.caller_tenant().is_none() {
             return Ok(());
         }
-        let (live, all) = exists.fold((0, 0), |(live, all), it| (live + usize::from(it), all + 1));
+        let (live, all) =
+            exists.fold((0, 0), |(live, all), is_live| (live + usize::from(is_live), all + 1));
         let why = if live >= OBJECTS_MAX {
             format!("a tenant can have at most {OBJECTS_MAX} {what}; delete one first")
         } else if all >= RECORDS_MAX {
@@ -271,7 +275,7 @@ impl<'a> Transaction<'a> {
         let (after, limit) =
             (parameters.take("after").unwrap_or_default(), parameters.take_limit()?);
         let tenant = parameters
-            .take_with("tenant", |it| crate::cluster::management::parse_tenant_name(it).ok())?;
+            .take_with("tenant", |text| crate::cluster::management::parse_tenant_name(text).ok())?;
         parameters.reject_unknown()?;
         if let Some((own, name)) = self.caller_tenant().zip(tenant.as_ref()) {
             self.parse_tenant_pattern(own, name)
@@ -306,7 +310,8 @@ impl<'a> Transaction<'a> {
             (Some(_), Some(_)) => ("update", old.keys().chain(new.keys()).collect()),
         };
         self.write_next_version(key, entry, object, NEVER_EXPIRES)?;
-        let fields = names.into_iter().filter(|it| old.get(*it) != new.get(*it)).cloned().collect();
+        let fields =
+            names.into_iter().filter(|name| old.get(*name) != new.get(*name)).cloned().collect();
         let is_of_endpoint = [Kind::RULE, Kind::DOMAIN].contains(&T::KIND);
         let owner = if is_of_endpoint { self.audited_tenant(endpoint) } else { endpoint };
         let change = self.new_audit_entry(action, format!("{} {key}", T::NAME), owner);

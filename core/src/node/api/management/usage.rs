@@ -79,7 +79,7 @@ impl Query {
     fn parse(tx: &Transaction<'_>) -> Result<Self, Error> {
         let mut parameters = Parameters::from_query(&tx.command.query)?;
         let mut choice = |name, [no, yes]: [&str; 2]| {
-            parameters.take_with(name, |it| (it == no || it == yes).then_some(it == yes))
+            parameters.take_with(name, |text| (text == no || text == yes).then_some(text == yes))
         };
         let is_monthly = choice("period", ["day", "month"])?.unwrap_or(false);
         let requires_final = choice("final", ["false", "true"])?.unwrap_or(false);
@@ -87,14 +87,14 @@ impl Query {
             accept_quality(&tx.command.head, "text/csv")
                 > accept_quality(&tx.command.head, "application/json")
         });
-        let tenant = parameters.take_with("tenant", |it| parse_tenant_name(it).ok())?;
-        let from = parameters.take_with("from", |it| parse_date(it, "01"))?.unwrap_or_default();
-        let to = parameters.take_with("to", |it| parse_date(it, "31"))?;
+        let tenant = parameters.take_with("tenant", |text| parse_tenant_name(text).ok())?;
+        let from = parameters.take_with("from", |text| parse_date(text, "01"))?.unwrap_or_default();
+        let to = parameters.take_with("to", |text| parse_date(text, "31"))?;
         if requires_final && to.is_none() {
             return Err(Error::from_reason(Reason::InvalidQuery, "parameter final requires to"));
         }
         let to = to.unwrap_or_else(|| "9999-12-31".into());
-        let cursor = |it: &str| it.split_once('/').map(|(name, at)| (name.into(), at.into()));
+        let cursor = |text: &str| text.split_once('/').map(|(name, at)| (name.into(), at.into()));
         let after = parameters.take_with("after", cursor)?.unwrap_or_default();
         let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?.map(to_usize);
         parameters.reject_unknown()?;
@@ -134,8 +134,9 @@ impl Query {
 
 /// Validates `YYYY-MM-DD`, or completes `YYYY-MM` with `day`.
 fn parse_date(text: &str, day: &str) -> Option<String> {
-    let is_date =
-        |it: &str| it.len() == 10 && it.parse::<Date>().is_ok_and(|date| format!("{date}") == it);
+    let is_date = |text: &str| {
+        text.len() == 10 && text.parse::<Date>().is_ok_and(|date| format!("{date}") == text)
+    };
     if is_date(text) {
         return Some(text.into());
     }

@@ -29,7 +29,7 @@ pub(super) fn take(
     let given: Option<UsersInput> = body.take("users", EXPECTED_FORMAT)?;
     let removes = matches!(&given, Some(UsersInput::Map(all)) if all.values().any(Option::is_none));
     let start = || if is_patch && removes { current.clone() } else { Users::new() };
-    let users = given.map(|it| apply(start(), it, current)).transpose();
+    let users = given.map(|input| apply(start(), input, current)).transpose();
     let mut users = users.map_err(|why| Error::invalid("users", why))?;
     if is_patch && let Some(added) = body.take("add-users", EXPECTED_FORMAT)? {
         let all = apply(users.unwrap_or_default(), added, current);
@@ -56,7 +56,7 @@ fn apply(mut users: Users, given: UsersInput, current: &Users) -> Result<Users, 
             }
         }
         UsersInput::List(all) => {
-            let line = |it: String| if it.contains(':') { clean_user(&it) } else { it };
+            let line = |text: String| if text.contains(':') { clean_user(&text) } else { text };
             lines.extend(all.into_iter().map(line));
         }
     }

@@ -56,16 +56,18 @@ impl Conditions {
         let own = self.0.entry(cx.node_name.into()).or_default();
         own.has_stuck_worker = node.is_ready() && own.responding_workers < node.config.workers;
         let roster = &node.cluster.roster;
-        let unreachable = roster.silent(cx.now).filter(|it| it.absence == Absence::Unreachable);
+        let unreachable =
+            roster.silent(cx.now).filter(|missing| missing.absence == Absence::Unreachable);
         // Without file descriptors, connections fail although the other nodes are reachable.
         if !limits.includes(ResourceLimit::Descriptors) {
-            own.unreachable_nodes = unreachable.map(|it| it.name.clone()).collect();
+            own.unreachable_nodes = unreachable.map(|missing| missing.name.clone()).collect();
             own.rejecting_nodes.clone_from(&node.cluster.rejecting_nodes);
         }
         // The problems `not_joined` and `rules_missing` name the silent seeds too.
         if !roster.is_isolated && node.cluster.missing_rules_warning.is_none() {
-            let seeds = roster.missing.iter().filter(|it| it.absence == Absence::SilentSeed);
-            own.silent_seeds = seeds.map(|it| it.name.clone()).collect();
+            let seeds =
+                roster.missing.iter().filter(|missing| missing.absence == Absence::SilentSeed);
+            own.silent_seeds = seeds.map(|missing| missing.name.clone()).collect();
             own.takeovers.clone_from(&roster.takeovers);
         }
         own.has_outdated_routes = node.has_outdated_routes;

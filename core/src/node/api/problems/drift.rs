@@ -39,7 +39,7 @@ fn check_digests(
     }
     // The order of the groups must not reveal anything about the digests.
     let mut odd: Vec<_> =
-        groups.values().filter(|it| it.len() <= nodes.len() / 2).flatten().collect();
+        groups.values().filter(|group| group.len() <= nodes.len() / 2).flatten().collect();
     odd.sort();
     let message = format!("the {contents} differ between nodes ({key})");
     let mut problem = Problem::new(Kind::ConfigDiffers, message).with_hint(hint);

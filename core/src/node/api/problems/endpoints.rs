@@ -25,8 +25,10 @@ pub(super) fn check_endpoints(
     traffic: &TrafficPart,
 ) -> usize {
     let history = node.history.map(|history| history.view(cx.tenant_filter()));
-    let mut losses =
-        history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_WINDOW)).unwrap_or_default();
+    let mut losses = history
+        .as_ref()
+        .map(|history| history.lost_endpoints(cx.now, LOST_WINDOW))
+        .unwrap_or_default();
     // The number of failed requests of each lost endpoint.
     let mut lost: BTreeMap<_, u64> =
         losses.iter().map(|loss| (loss.endpoint.as_str(), 0)).collect();
@@ -106,12 +108,12 @@ fn add_lost_endpoints(
         *by_owner.entry(loss.owner).or_default() += 1;
     }
     // A CI system may kill thousands of short-lived agents. Name the other endpoints first.
-    losses.sort_by_cached_key(|it| {
+    losses.sort_by_cached_key(|loss| {
         (
-            it.cause,
-            it.refusal,
-            by_owner.get(&it.owner).copied(),
-            core::cmp::Reverse(it.history_duration),
+            loss.cause,
+            loss.refusal,
+            by_owner.get(&loss.owner).copied(),
+            core::cmp::Reverse(loss.history_duration),
         )
     });
     for group in losses.chunk_by(|a, b| (a.cause, a.refusal) == (b.cause, b.refusal)) {

@@ -23,7 +23,9 @@ pub(super) fn check_ports(list: &mut List, node: &NodeView<'_>, unix: u64) {
     let problem = Problem::new(Kind::PortContested, message).with_hint(
         "assign or delete the port with pico port; pico tenant list shows who lacks ports",
     );
-    for number in ports.numbers().filter(|it| ports.has_conflict(*it, node.registry(), unix)) {
+    for number in
+        ports.numbers().filter(|number| ports.has_conflict(*number, node.registry(), unix))
+    {
         list.add(problem.clone(), AffectedResource::new("port", &number.to_string()));
     }
 }

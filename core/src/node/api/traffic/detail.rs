@@ -39,10 +39,13 @@ impl ClusterQuery for DetailQuery {
 
     fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let id = rest.parse().ok().filter(EndpointId::is_public).ok_or(Reason::InvalidEndpoint)?;
-        let protocol =
-            parse_choice(parameters, "protocol", &Protocol::ALL.map(|it| (it.name(), it)))?;
+        let protocol = parse_choice(
+            parameters,
+            "protocol",
+            &Protocol::ALL.map(|protocol| (protocol.name(), protocol)),
+        )?;
         let others = [Protocol::Tcp, Protocol::Udp].into_iter().filter(|_| protocol.is_none());
-        let fallback = others.flat_map(|it| RouteKey::new(it, id.clone())).collect();
+        let fallback = others.flat_map(|protocol| RouteKey::new(protocol, id.clone())).collect();
         let key = RouteKey::new(protocol.unwrap_or(Protocol::Http), id)?;
         Ok(Self { window_steps: parse_window(parameters)?, key, fallback_keys: fallback })
     }

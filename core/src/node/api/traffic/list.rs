@@ -71,10 +71,11 @@ impl ClusterQuery for ListQuery {
     }
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
-        part.add_node_details(node, |it| {
-            cx.tenant_filter().includes(&it.id) && matches_search(it, &self.search)
+        part.add_node_details(node, |key| {
+            cx.tenant_filter().includes(&key.id) && matches_search(key, &self.search)
         });
-        let wants_problems = self.states.is_some_and(|all| all.iter().any(|it| *it > State::Ok));
+        let wants_problems =
+            self.states.is_some_and(|all| all.iter().any(|state| *state > State::Ok));
         let (rank, ascending) = match self.sort_key {
             Some(rank) if !wants_problems => (rank, self.ascending),
             Some(_) | None => (SortKey::State, !wants_problems),

@@ -258,8 +258,10 @@ impl RankedEndpoint<'_> {
 pub(super) fn endpoint_state(node: &NodeView<'_>, key: &RouteKey, activity: &Activity) -> State {
     let routes = node.routes;
     let (upstreams, available) = count_upstreams(routes, key, routes.upstreams(key));
-    let has_stopped_cleanly =
-        || node.history.is_some_and(|it| it.view(TenantFilter::ALL).has_stopped_cleanly(&key.id));
+    let has_stopped_cleanly = || {
+        node.history
+            .is_some_and(|history| history.view(TenantFilter::ALL).has_stopped_cleanly(&key.id))
+    };
     if upstreams == 0 && has_stopped_cleanly() {
         State::Stopped
     } else {

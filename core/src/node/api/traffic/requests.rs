@@ -196,7 +196,13 @@ fn explain_missing_upstream(trace: &Trace, node: &NodeView<'_>) -> Option<(Strin
         Some(("the agent has shut down".into(), "Start the agent if the endpoint is still needed."))
     } else if trace.attempts.is_empty() && !history.knows(&key.id) {
         Some(("no agent has ever served this name".into(), UNKNOWN_NAME_REMEDY))
-    } else if node.cluster.roster.missing.iter().any(|it| it.absence != Absence::SilentSeed) {
+    } else if node
+        .cluster
+        .roster
+        .missing
+        .iter()
+        .any(|missing| missing.absence != Absence::SilentSeed)
+    {
         let text = "no agent is available on the nodes that this node can reach";
         Some((text.into(), MISSING_NODE_REMEDY))
     } else {

@@ -82,7 +82,7 @@ impl Admission {
         let fields = &mut head.fields;
         if head.method == Method::CONNECT {
             let wants_password =
-                rule.is_some_and(|it| matches!(it.authentication, Authentication::Basic(_)));
+                rule.is_some_and(|rule| matches!(rule.authentication, Authentication::Basic(_)));
             use_proxy_credentials(fields, wants_password);
         }
         if needs_token {
@@ -104,7 +104,7 @@ impl Admission {
         if matches!(required, Credentials::NotRequired)
             && self.config.token_ports.contains(&Port::Upstream)
             && let Some(Ok(token)) =
-                [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
+                [TOKEN_HEADER, AUTHORIZATION].iter().find_map(|header| Token::find(fields, header))
         {
             return Ok(Credentials::OptionalToken(Token::new(token)));
         }

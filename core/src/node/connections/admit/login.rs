@@ -72,14 +72,16 @@ impl Admission {
         let keys = &self.snapshot.login.as_ref()?.keys;
         let session = site.as_ref().and_then(|site| Session::from_cookie(&head.fields, site, keys));
         let is_foreign =
-            session.is_some() && site.as_ref().is_some_and(|it| it.is_cross_origin(head));
-        let session = session.filter(|_| !is_foreign).map(|(key, it)| (key, Arc::new(it)));
+            session.is_some() && site.as_ref().is_some_and(|site| site.is_cross_origin(head));
+        let session =
+            session.filter(|_| !is_foreign).map(|(key, session)| (key, Arc::new(session)));
         let page =
-            site.as_ref().filter(|it| is_navigation(&head.fields) && !it.is_cross_origin(head));
-        let page = page.map(|it| ReturnTarget::from_navigation(head, it));
+            site.as_ref().filter(|site| is_navigation(&head.fields) && !site.is_cross_origin(head));
+        let page = page.map(|site| ReturnTarget::from_navigation(head, site));
         let start = site.as_ref().filter(|_| !is_foreign && can_redirect(head));
-        let start = start
-            .map(|it| LoginRequest::new(it.clone(), ReturnTarget::from_navigation(head, it), head));
+        let start = start.map(|site| {
+            LoginRequest::new(site.clone(), ReturnTarget::from_navigation(head, site), head)
+        });
         Some(LoginRoute::Service(Box::new(Visitor {
             site,
             session,

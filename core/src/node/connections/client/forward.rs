@@ -46,7 +46,8 @@ pub(super) fn rewrite_request(head: &mut RequestHead, context: &RequestContext<'
         rules::accept_trailers(fields);
     }
     let host = fields.find_line("host").map(|line| line.value);
-    let client = client.map(|it| it.map_or_else(|| "unknown".into(), |ip| format!("{ip}")));
+    let client =
+        client.map(|address| address.map_or_else(|| "unknown".into(), |ip| format!("{ip}")));
     if let Some(client) = &client {
         fields.push(rules::CLIENT_IP_HEADER.as_bytes(), client.as_bytes());
     }

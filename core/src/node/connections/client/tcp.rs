@@ -225,8 +225,10 @@ impl TcpConnection {
                 self.forward_service_data(now, bytes, end);
             }
             StreamEvent::Credit(more) => {
-                let usable =
-                    self.postgres_negotiation.as_mut().map_or(more, |it| it.on_credit(more));
+                let usable = self
+                    .postgres_negotiation
+                    .as_mut()
+                    .map_or(more, |negotiation| negotiation.on_credit(more));
                 self.stream.add_credit(now, usable);
             }
             StreamEvent::Response { head, .. }

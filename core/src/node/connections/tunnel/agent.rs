@@ -182,7 +182,7 @@ impl AgentConnection {
     }
 
     pub(in crate::node) fn is_private(&self) -> bool {
-        self.registration.as_ref().is_some_and(|it| it.origin.private)
+        self.registration.as_ref().is_some_and(|registration| registration.origin.private)
     }
 
     /// Returns the node for which this tunnel substitutes, or `None` if it is a regular tunnel.

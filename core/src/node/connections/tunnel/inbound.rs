@@ -213,7 +213,7 @@ impl InboundLink {
                 // The agent would take the end of this link for an operator's `disconnect`.
                 let record = self.calls.get(stream).map(|call| &call.record);
                 if reset.reason == Reason::Closed
-                    && record.is_some_and(|it| it.is_resumable || it.is_resumption)
+                    && record.is_some_and(|record| record.is_resumable || record.is_resumption)
                 {
                     reset.reason = Reason::ConnectionLost;
                 }
@@ -379,7 +379,9 @@ impl InboundLink {
                     let call = self.calls.remove(stream);
                     let stalls = call.as_ref().map_or(0, |call| call.credit_stalls());
                     self.actions.push_back(Action::RelayedCallEnded { is_complete, stalls });
-                    if let Some(call) = call.filter(|it| !is_complete || it.record.status >= 500) {
+                    if let Some(call) =
+                        call.filter(|call| !is_complete || call.record.status >= 500)
+                    {
                         let reason = reset_reason.unwrap_or(Reason::Canceled);
                         self.log_ended_call(*call, (!is_complete).then_some(reason));
                     }

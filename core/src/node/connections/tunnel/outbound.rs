@@ -318,7 +318,7 @@ impl OutboundLink {
     fn close_if_unused(&mut self, now: Instant) -> bool {
         let unused = self.is_overflow
             && self.is_up()
-            && matches!(&self.stage, Stage::Open(it) if it.is_open() && it.rpc().is_idle());
+            && matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_open() && tunnel.rpc().is_idle());
         if unused {
             self.close(now, Reason::Closed);
         }

@@ -80,8 +80,10 @@ impl Registration {
             && self.origin.listener_digest != Some(ticket.listener_digest)
         {
             // An agent that ran beside the connection's agent is a replica, and not its successor.
-            let uptime =
-                self.origin.uptime.map(|it| it.saturating_add(now.since(self.serving_since)));
+            let uptime = self
+                .origin
+                .uptime
+                .map(|uptime| uptime.saturating_add(now.since(self.serving_since)));
             let ages = uptime.zip(DurationHeaderName::Silence.read(fields));
             let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
             return Err(if is_successor {

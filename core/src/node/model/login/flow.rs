@@ -128,7 +128,8 @@ impl Flow<'_> {
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ];
-        let query = query::encode(parameters.into_iter().chain(prompt.map(|it| ("prompt", it))));
+        let query =
+            query::encode(parameters.into_iter().chain(prompt.map(|value| ("prompt", value))));
         let url = &provider.authorization_endpoint;
         let mut reply =
             redirect(&format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' }));

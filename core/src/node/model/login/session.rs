@@ -52,7 +52,8 @@ impl Session {
         let (count, ignores_case) = (user.groups.len(), user.github_login.is_some());
         user.groups.retain(is_name);
         if user.groups.iter().map(|group| group.len() + 2).sum::<usize>() > capacity {
-            let in_rule = |group: &str| rule.is_some_and(|it| it.has_group(group, ignores_case));
+            let in_rule =
+                |group: &str| rule.is_some_and(|rule| rule.has_group(group, ignores_case));
             user.groups.retain(|group| in_rule(group) || agent.contains(group));
             // One group suffices for each list, so the groups of one must not displace the other's.
             if let Some(at) = user.groups.iter().position(|group| in_rule(group)) {
@@ -124,7 +125,7 @@ impl Session {
             .into_iter()
             .chain(self.user.emails())
             .chain(self.user.username())
-            .flat_map(|it| TokenName::of_subject(it))
+            .flat_map(|name| TokenName::of_subject(name))
     }
 
     /// Returns whether a revocation in `index` applies to the session at the Unix time `now`.
@@ -140,7 +141,7 @@ impl Session {
         self.issued <= u64::from(revocation.at)
             && self
                 .revocation_targets(site, issuer)
-                .any(|it| it.0 == revocation.of && it.1 == revocation.name)
+                .any(|target| target.0 == revocation.of && target.1 == revocation.name)
     }
 
     fn revocation_targets(
@@ -178,7 +179,7 @@ impl Session {
             None
         };
         let (subject, email) =
-            (decode_string(from)?, Some(decode_string(from)?).filter(|it| !it.is_empty()));
+            (decode_string(from)?, Some(decode_string(from)?).filter(|email| !email.is_empty()));
         let mut groups = Vec::new();
         while !from.is_empty() {
             groups.push(decode_string(from)?);
@@ -197,7 +198,7 @@ impl Session {
 
 impl AgentGroups {
     pub(crate) fn new(groups: &[String]) -> Self {
-        Self(groups.iter().take(wire::GROUPS_MAX).flat_map(|it| Self::hash(it)).collect())
+        Self(groups.iter().take(wire::GROUPS_MAX).flat_map(|group| Self::hash(group)).collect())
     }
 
     pub(crate) const fn is_empty(&self) -> bool {

@@ -52,7 +52,7 @@ impl Site {
             let scheme = if self.is_secure() { "https://" } else { "http://" };
             let authority = origin.strip_prefix(scheme.as_bytes());
             origin == self.origin.as_bytes()
-                || authority.is_some_and(|it| host_of(head).is_ok_and(|host| host == it))
+                || authority.is_some_and(|authority| host_of(head).is_ok_and(|host| host == authority))
                 // A page with `Referrer-Policy: no-referrer` hides its origin even from itself.
                 || origin == b"null" && relation == Some(b"same-origin")
         };

@@ -25,7 +25,7 @@ impl ReturnTarget {
     /// Returns the page that a request to log in or out names, or else the page that it comes from.
     pub(crate) fn from_query_or_referrer(head: &RequestHead, query: &[u8], site: &Site) -> Self {
         query::single_value(query, RETURN_PARAMETER)
-            .map_or_else(|| Self::from_referrer(head, site), |it| Self::new(it.as_bytes()))
+            .map_or_else(|| Self::from_referrer(head, site), |page| Self::new(page.as_bytes()))
     }
 
     fn from_referrer(head: &RequestHead, site: &Site) -> Self {
@@ -36,8 +36,9 @@ impl ReturnTarget {
     fn new(target: &[u8]) -> Self {
         let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
         // Returning to one of these paths would repeat or undo the login.
-        let is_own = [LOGIN_PATH, LOGOUT_PATH].iter().any(|it| path.starts_with(it.as_bytes()));
-        let fits = |it: &String| !is_own && it.starts_with('/') && it.len() <= LENGTH_MAX;
+        let is_own =
+            [LOGIN_PATH, LOGOUT_PATH].iter().any(|own_path| path.starts_with(own_path.as_bytes()));
+        let fits = |page: &String| !is_own && page.starts_with('/') && page.len() <= LENGTH_MAX;
         Self(
             [target, path]
                 .into_iter()

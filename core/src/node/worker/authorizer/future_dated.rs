@@ -23,9 +23,9 @@ impl FutureDatedTokens {
         let at = u64::from(revocation.at);
         let latest = self
             .future_dated_at(at)
-            .map(|it| &it.grant)
-            .filter(|it| applies(it))
-            .map(|it| it.issued)
+            .map(|holder| &holder.grant)
+            .filter(|grant| applies(grant))
+            .map(|grant| grant.issued)
             .max();
         Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
     }
@@ -33,7 +33,8 @@ impl FutureDatedTokens {
     /// Iterates over the tokens that were presented up to `at`, but claim a later issue time.
     pub(super) fn future_dated_at(&self, at: u64) -> impl Iterator<Item = &Principal> {
         let postdated = self.0.values().flatten();
-        let missed = postdated.filter(move |(seen, it)| *seen <= at && at < it.grant.issued);
+        let missed =
+            postdated.filter(move |(seen, holder)| *seen <= at && at < holder.grant.issued);
         missed.map(|(_, holder)| &**holder)
     }
 

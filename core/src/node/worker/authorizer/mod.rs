@@ -129,7 +129,7 @@ impl Authorizer {
                 cx.deliver_decision(request.0, &Decision::Password(request.1, result));
             }
             CheckStatus::Waiting(check) => {
-                cx.io.actions.extend(check.map(|it| DriverRequest::CheckPassword(it).send()));
+                cx.io.actions.extend(check.map(|check| DriverRequest::CheckPassword(check).send()));
             }
         }
     }
@@ -225,7 +225,7 @@ impl Authorizer {
 
     /// Returns the holder of a token in the cache, which may have expired.
     pub(super) fn cached_principal(&self, port: Port, token: &Token) -> Option<Arc<Principal>> {
-        self.tokens.get(&(port, token.clone())).map(|it| Arc::clone(it.principal()))
+        self.tokens.get(&(port, token.clone())).map(|access| Arc::clone(access.principal()))
     }
 
     fn deliver_access(
@@ -236,8 +236,9 @@ impl Authorizer {
         access: Result<Access, TokenError>,
     ) {
         let Some(entry) = cx.conns.get(conn) else { return };
-        let access =
-            access.map(|it| self.without_revoked_endpoints(cx.unix_time(), entry.connection(), it));
+        let access = access.map(|access| {
+            self.without_revoked_endpoints(cx.unix_time(), entry.connection(), access)
+        });
         if let Ok(access) = &access {
             self.record_token_use(cx, conn, access.principal());
         }

@@ -27,7 +27,7 @@ impl Authorizer {
         self.token_holders.credential_conns.insert(conn);
         if self.reported_credentials.insert(id.clone()) {
             cx.io.actions.extend(
-                holder.credential_key().map(|it| ToControlPlane::CredentialUsed(it).send()),
+                holder.credential_key().map(|key| ToControlPlane::CredentialUsed(key).send()),
             );
         }
     }
@@ -39,7 +39,11 @@ impl Authorizer {
         self.reported_credentials.clear();
         for conn in core::mem::take(&mut self.token_holders.credential_conns) {
             if let Some(agent) = cx.conns.agent(conn) {
-                keys.extend(agent.credentials().and_then(|it| it.2.principal().credential_key()));
+                keys.extend(
+                    agent
+                        .credentials()
+                        .and_then(|credentials| credentials.2.principal().credential_key()),
+                );
                 self.token_holders.credential_conns.insert(conn);
             } else {
                 self.reverify_connection(cx, conn);
@@ -72,8 +76,11 @@ impl Authorizer {
                 Some((name, id, keeps_access(before, &registry, key)))
             })
             .collect();
-        let names: BTreeSet<_> =
-            tenants.iter().map(|it| it.0).chain(credentials.iter().map(|it| it.0)).collect();
+        let names: BTreeSet<_> = tenants
+            .iter()
+            .map(|tenant| tenant.0)
+            .chain(credentials.iter().map(|credential| credential.0))
+            .collect();
         if names.is_empty() {
             return;
         }
@@ -154,11 +161,13 @@ impl Authorizer {
         let deleted =
             cx.io.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
         let seconds = |time: u64| u32::try_from(time).unwrap_or(u32::MAX);
-        let signed =
-            self.future_dated_tokens.future_dated_at(deleted).filter(|it| it.tenant().is_none());
+        let signed = self
+            .future_dated_tokens
+            .future_dated_at(deleted)
+            .filter(|holder| holder.tenant().is_none());
         for Principal { grant, .. } in signed {
             if let Some(id) = &grant.id
-                && grants::pattern_owners(grant).any(|it| it == name)
+                && grants::pattern_owners(grant).any(|owner| owner == name)
             {
                 let id = grant
                     .subject

@@ -89,10 +89,9 @@ impl TokenCache {
             pending.waiting.push((conn, deadline));
             return Lookup::Waiting;
         }
-        if share
-            .as_ref()
-            .is_some_and(|it| !self.shares.acquire_for_tenant(&it.key, it.tenant.as_deref()))
-        {
+        if share.as_ref().is_some_and(|share| {
+            !self.shares.acquire_for_tenant(&share.key, share.tenant.as_deref())
+        }) {
             return Lookup::Full;
         }
         self.pending.insert(

@@ -73,7 +73,8 @@ fn await_result(
     loop {
         let text = session.get(&format!("/status/certificates?name={name}&node={node}"))?;
         let page: Page = serde_json::from_slice(text.as_bytes()).map_err(io::Error::other)?;
-        let row = page.certificates.into_iter().map(|it| it.row).find(|row| row.source == "acme");
+        let row =
+            page.certificates.into_iter().map(|entry| entry.row).find(|row| row.source == "acme");
         let why = "the node no longer reports the certificate; see pico status certificates";
         let row = row.ok_or_else(|| io::Error::other(why))?;
         if !matches!(row.renewal, Some(RenewalState::Requested | RenewalState::Ordering)) {

@@ -59,8 +59,9 @@ impl Policy {
                 records.retain(Record::is_unknown_and_critical);
                 records.truncate(1);
             } else {
-                let is_wild = base != name && records.iter().any(|it| it.tag == "issuewild");
-                records.retain(|it| it.tag == if is_wild { "issuewild" } else { "issue" });
+                let is_wild =
+                    base != name && records.iter().any(|record| record.tag == "issuewild");
+                records.retain(|record| record.tag == if is_wild { "issuewild" } else { "issue" });
             }
             let policy = Self { name: name.into(), domain: domain.into(), records };
             return Ok(Some(policy).filter(|policy| !policy.records.is_empty()));
@@ -73,7 +74,7 @@ impl Policy {
     }
 
     fn forbids_every_ca(&self) -> bool {
-        let mut issuers = self.records.iter().filter_map(|it| it.value.split(';').next());
+        let mut issuers = self.records.iter().filter_map(|record| record.value.split(';').next());
         !issuers.any(|issuer| !issuer.trim().is_empty() && self.allows(issuer.trim()))
     }
 
@@ -112,7 +113,9 @@ pub(super) fn check<'a>(
     let identities = if acme.has_public_ca() {
         vec!["letsencrypt.org".into()]
     } else {
-        fetch_acme_directory(cx).map(|it| parse_caa_identities(&it.body)).unwrap_or_default()
+        fetch_acme_directory(cx)
+            .map(|response| parse_caa_identities(&response.body))
+            .unwrap_or_default()
     };
     let Some(identity) = identities.first() else {
         if let Some(policy) = policies.iter().find(|policy| policy.forbids_every_ca()) {
@@ -125,7 +128,7 @@ pub(super) fn check<'a>(
         }
         return Ok(Some(format!("cannot determine whether {first} allow the CA")));
     };
-    let is_denied = |policy: &&Policy| !identities.iter().any(|it| policy.allows(it));
+    let is_denied = |policy: &&Policy| !identities.iter().any(|identity| policy.allows(identity));
     let Some(policy) = policies.iter().find(is_denied) else { return Ok(None) };
     let what =
         format!("{policy} do not allow {identity} to issue a certificate for {}", policy.name);

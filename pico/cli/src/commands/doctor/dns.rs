@@ -54,11 +54,14 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 /// covers custom domains needs no record of its own.
 fn resolve_other_wildcards(cx: &Context) -> Result<Vec<Origin>, Problem> {
     let is_needed = |domain: &&str| {
-        let is_below = |host: &String| host.split_once('.').is_some_and(|it| it.1 == *domain);
+        let is_below = |host: &String| host.split_once('.').is_some_and(|parts| parts.1 == *domain);
         !is_below(&cx.public_origin().record_name) && !cx.custom_domains.hosts.iter().any(is_below)
     };
     let domains = cx.acme_domains().filter_map(|name| name.strip_prefix("*."));
-    domains.filter(is_needed).map(|it| cx.public_origin().for_wildcard(it, &cx.resolver)).collect()
+    domains
+        .filter(is_needed)
+        .map(|domain| cx.public_origin().for_wildcard(domain, &cx.resolver))
+        .collect()
 }
 
 /// Describes the delegation of `zone`, and returns the addresses of its servers.
@@ -74,7 +77,7 @@ fn check_delegation(
         && cx
             .target
             .node()
-            .is_some_and(|it| check_tcp_connect(reachable_address(it.server.admin)).is_err())
+            .is_some_and(|node| check_tcp_connect(reachable_address(node.server.admin)).is_err())
     {
         return Ok((format!("{zone} cannot be checked until the node runs"), Vec::new()));
     }
@@ -241,7 +244,7 @@ impl Resolver {
 pub(super) fn check_authoritative(zone: &str, server: SocketAddr) -> Result<(), String> {
     let check = |protocol: &str, response: io::Result<Vec<u8>>| {
         let bytes = response.map_err(|why| format!("{protocol}: {}", explain_timeout(why)))?;
-        if parse(&bytes).is_ok_and(|it| it.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)) {
+        if parse(&bytes).is_ok_and(|packet| packet.has_flags(PacketFlag::AUTHORITATIVE_ANSWER)) {
             return Ok(());
         }
         Err(format!("{protocol}: the server there is not authoritative for the zone"))

@@ -27,14 +27,19 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     // Without a public URL, the server's public addresses are unknown.
     let is_needed = cx.target.profile.public_url.is_some() && !cx.custom_domains.hosts.is_empty();
     let origins = cx.origins.iter().filter(|_| is_needed);
-    let server: BTreeSet<_> =
-        origins.flat_map(|it| cx.resolver.lookup_addresses(&it.host).unwrap_or_default()).collect();
+    let server: BTreeSet<_> = origins
+        .flat_map(|origin| cx.resolver.lookup_addresses(&origin.host).unwrap_or_default())
+        .collect();
     let outcome =
         cx.custom_domains.check(&Vec::from_iter(server), &cx.resolver, &cx.path_diagnostics())?;
     if cx.skip_if_proxied().is_none() {
         caa::check(
             cx,
-            cx.custom_domains.certificates.iter().take(LOOKUPS_MAX).map(|it| &*it.name),
+            cx.custom_domains
+                .certificates
+                .iter()
+                .take(LOOKUPS_MAX)
+                .map(|certificate| &*certificate.name),
         )?;
     }
     if let Some(front) = WebServer::detect(&cx.target) {
@@ -159,7 +164,7 @@ impl CustomDomains {
                 first.description = format!(
                     "{}. Also broken: {}",
                     first.description,
-                    join_with_commas(broken.map(|it| it.0))
+                    join_with_commas(broken.map(|entry| entry.0))
                 );
             }
             return Err(first);

@@ -114,7 +114,8 @@ impl PathDiagnostics<'_> {
     /// Explains why an order has failed that may have used HTTP-01, for which a CA connects to port
     /// 80 whatever port the node has.
     pub(super) fn explain_order_failure(&self, row: &Row, resolver: &Resolver) -> Option<Problem> {
-        let error = row.last_error.as_ref().filter(|it| !it.starts_with("cannot reach the CA"))?;
+        let error =
+            row.last_error.as_ref().filter(|error| !error.starts_with("cannot reach the CA"))?;
         if self.http_port.is_none() || row.name.starts_with("*.") || caa::is_caa_error(error) {
             return None;
         }
@@ -147,7 +148,10 @@ impl PathDiagnostics<'_> {
                 format!("set acme.dns.bind-addr to :{}, and restart the node", bound.port()),
             ));
         }
-        let what = match self.web_responders(host, ip).find(|it| *it != Responder::Unknown) {
+        let what = match self
+            .web_responders(host, ip)
+            .find(|responder| *responder != Responder::Unknown)
+        {
             Some(Responder::Proxy(evidence)) => format!("a CDN or reverse proxy ({evidence})"),
             Some(Responder::Other { evidence, .. }) => {
                 format!("a CDN or another web server ({evidence})")
@@ -176,8 +180,9 @@ impl PathDiagnostics<'_> {
     pub(super) fn explain_connect_failure(&self, target: SocketAddr) -> Option<Problem> {
         let (ip, own) = (target.ip(), self.address_behind_nat(target.ip())?);
         check_tcp_connect(reachable_address(self.target.node()?.server.proxy)).ok()?;
-        let hairpins =
-            self.web_responders(&self.probe_url.host, ip).any(|it| it == Responder::Pico);
+        let hairpins = self
+            .web_responders(&self.probe_url.host, ip)
+            .any(|responder| responder == Responder::Pico);
         Some(nat_problem(own, target, hairpins))
     }
 

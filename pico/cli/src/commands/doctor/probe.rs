@@ -67,7 +67,7 @@ fn classify(Response { head, body }: &Response) -> Responder {
     };
     let (server, proxy) = (header("server"), PROXY_HEADERS.into_iter().find_map(header));
     let is_pico =
-        serde_json::from_slice::<api::Error>(body).is_ok_and(|it| !it.request_id.is_empty());
+        serde_json::from_slice::<api::Error>(body).is_ok_and(|error| !error.request_id.is_empty());
     match (server, proxy) {
         (server, Some(proxy)) => Responder::Proxy(server.unwrap_or(proxy)),
         // A node's own responses have no Server header.

@@ -19,7 +19,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         return Ok(Outcome::FeatureUnused);
     };
     let is_fatal = |problem: &&api::problems::Problem| {
-        problem.severity == Severity::Error && problem.affected.iter().any(|it| it.kind == "node")
+        problem.severity == Severity::Error
+            && problem.affected.iter().any(|resource| resource.kind == "node")
     };
     if let Some(problem) = list.fields.problems.iter().find(is_fatal) {
         return Err(to_failure(&list, problem));

@@ -16,7 +16,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let mut all: Vec<Port> = serde_json::from_value(page["ports"].clone()).unwrap_or_default();
     // The operator has closed these ports on purpose. The API has the cause only as text.
     all.retain(|port| !port.message.contains("tenant is suspended"));
-    if let Some(Port { port, message, .. }) = all.iter().find(|it| it.status != "active") {
+    if let Some(Port { port, message, .. }) = all.iter().find(|port| port.status != "active") {
         let fix = "correct the cause, or delete the port; pico port list --state failed shows all";
         return Err(Problem::new(format!("port {port}: {message}"), fix));
     }
@@ -25,8 +25,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if cx.skip_if_proxied().is_some() {
         return Ok(Outcome::Passed(format!("{count} open; none was tested")));
     }
-    let mut tcp = all.iter().filter(|it| it.protocols.iter().any(|it| it == "tcp"));
-    let numbers = [tcp.next(), tcp.next_back()].into_iter().flatten().map(|it| it.port);
+    let mut tcp = all.iter().filter(|port| port.protocols.iter().any(|protocol| protocol == "tcp"));
+    let numbers = [tcp.next(), tcp.next_back()].into_iter().flatten().map(|port| port.port);
     let targets: Vec<_> = numbers.flat_map(|port| socket_addresses(cx, port)).collect();
     if targets.is_empty() {
         return Ok(check_udp_only(cx, first.port, count));

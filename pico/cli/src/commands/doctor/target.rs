@@ -63,7 +63,7 @@ impl TargetServer {
                 tls: ClientTls::default(),
             });
         }
-        let found = found?.map_or_else(LocalNode::of_service, |it| Ok(Some(it)));
+        let found = found?.map_or_else(LocalNode::of_service, |node| Ok(Some(node)));
         Self::of_node(found?.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?)
     }
 
@@ -92,7 +92,7 @@ impl TargetServer {
 
     /// Sets the TLS settings, and checks the files of the client certificate.
     pub(super) fn with_tls(mut self, matches: &ArgMatches) -> Result<Self, Refusal> {
-        let file = |flag| matches.get_one::<String>(flag).filter(|it| !it.is_empty());
+        let file = |flag| matches.get_one::<String>(flag).filter(|path| !path.is_empty());
         [self.tls.cert, self.tls.key] = CLIENT_CERT_ARGS.map(|flag| file(flag).map(Into::into));
         self.tls.root_cas.clone_from(&self.profile.root_cas);
         if self.tls.cert.is_some() || self.tls.key.is_some() {

@@ -34,8 +34,10 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Some(endpoint) = cx.test_endpoint.clone() else {
         return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
     };
-    let has_rules =
-        cx.target.node().is_some_and(|it| it.config_value("upstream.auth.rules-file").is_some());
+    let has_rules = cx
+        .target
+        .node()
+        .is_some_and(|node| node.config_value("upstream.auth.rules-file").is_some());
     if has_rules && cx.target.profile.token.is_none() {
         return Ok(Outcome::Skipped("agents need a token from an identity provider".into()));
     }
@@ -65,7 +67,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Response { head, body } = response.map_err(|why| request_problem(cx, &origin, &why))?;
     if !tunnel.is_own_response(&body) {
         let error = serde_json::from_slice::<pico_core::internal::api::Error>(&body);
-        let error = error.as_ref().map_or("the response is not from the tunnel", |it| &it.error);
+        let error =
+            error.as_ref().map_or("the response is not from the tunnel", |error| &error.error);
         let fix = "check that all addresses in DNS belong to one cluster, and that no \
             endpoint rule or token requirement blocks the request";
         let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());
@@ -77,12 +80,14 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if WebServer::detect(&cx.target).is_some() {
         headers.extend(web_server::FORGED_HEADERS);
         let response = cx.requester.get_path(&origin, "/forwarded", &headers);
-        if let Some(Response { body, .. }) = response.ok().filter(|it| it.head.status == 200) {
+        if let Some(Response { body, .. }) =
+            response.ok().filter(|response| response.head.status == 200)
+        {
             let only_client = cx
                 .target
                 .node()
-                .and_then(|it| it.config_value("proxy.forwarded-for"))
-                .is_some_and(|it| it.eq_ignore_ascii_case("client"));
+                .and_then(|node| node.config_value("proxy.forwarded-for"))
+                .is_some_and(|value| value.eq_ignore_ascii_case("client"));
             web_server::check_forwarded_headers(
                 &String::from_utf8_lossy(&body),
                 &origin,
@@ -133,7 +138,8 @@ impl TestTunnel {
                     (describe_rejection(status, &code, endpoint), status, cause)
                 }
                 Ok(LogEvent::Offline { why, .. }) => {
-                    let status = if let DisconnectReason::Status(it) = why { it } else { 0 };
+                    let status =
+                        if let DisconnectReason::Status(status) = why { status } else { 0 };
                     (describe_outage(why, endpoint), status, find_cause())
                 }
                 Ok(_) => continue,
@@ -166,7 +172,9 @@ impl TestTunnel {
         for (key, file) in
             [("connect.tls.cert", &subject.tls.cert), ("connect.tls.key", &subject.tls.key)]
         {
-            keys.extend(file.as_ref().filter(|_| secure).map(|it| (key, it.display().to_string())));
+            keys.extend(
+                file.as_ref().filter(|_| secure).map(|path| (key, path.display().to_string())),
+            );
         }
         // A web server in front of the node selects the site by the Host header.
         let authority = address.map(|_| format_host_port(&host, port));

@@ -58,7 +58,7 @@ impl WebServer {
         let mut trusted = local.server.node.trusted_proxies.iter();
         let is_behind = node.ip().is_loopback()
             && node.port() != port
-            && trusted.any(|it| it.addr().is_loopback());
+            && trusted.any(|network| network.addr().is_loopback());
         let tls = ClientTls { insecure: true, root_cas: None, ..subject.tls.clone() };
         let reads_export = local.config_value("acme.export-dir").is_some();
         is_behind.then_some(Self {
@@ -76,7 +76,7 @@ impl WebServer {
         client.tls.clone_from(&self.tls);
         let (mut forwarded, mut missing) = (Vec::new(), Vec::new());
         let agents_and_endpoints = origins.first().into_iter().chain(origins.last());
-        for origin in agents_and_endpoints.filter(|it| it.port == self.port) {
+        for origin in agents_and_endpoints.filter(|origin| origin.port == self.port) {
             let is_open = |ip: &&IpAddr| check_tcp_connect((**ip, self.port).into()).is_ok();
             let Some(ip) = origin.addresses.iter().find(is_open) else { continue };
             let host = probe_host(origin);
@@ -103,8 +103,8 @@ impl WebServer {
             }
             return Ok(Outcome::Skipped("this machine cannot reach its public address".into()));
         }
-        self.check_certificates(forwarded.iter().map(|it| probe_host(it)))?;
-        let names = super::join_with_commas(forwarded.iter().map(|it| &it.record_name));
+        self.check_certificates(forwarded.iter().map(|origin| probe_host(origin)))?;
+        let names = super::join_with_commas(forwarded.iter().map(|origin| &origin.record_name));
         Ok(Outcome::Passed(format!("forwards {names} to {}", self.node_address)))
     }
 
@@ -143,7 +143,7 @@ impl WebServer {
             Err(error) => return Ok(Some(error.to_string())),
         };
         let error = serde_json::from_slice::<api::Error>(body).ok();
-        match (error.filter(|it| !it.request_id.is_empty()), head.status.as_u16()) {
+        match (error.filter(|error| !error.request_id.is_empty()), head.status.as_u16()) {
             (Some(error), _)
                 if origin.record_name.starts_with("*.")
                     && *error.code == *Reason::MissingEndpoint.codes().code =>
@@ -203,7 +203,8 @@ pub(super) fn check_forwarded_headers(
             && !origin.addresses.iter().any(IpAddr::is_loopback)
     };
     let client = addresses.rsplit(',').nth(usize::from(!only_client)).map(str::trim);
-    let is_forged = client.is_none_or(|it| it == FORGED_HEADERS[0].1 || is_missing(it));
+    let is_forged =
+        client.is_none_or(|address| address == FORGED_HEADERS[0].1 || is_missing(address));
     let (what, directive) = if is_forged {
         ("X-Forwarded-For, so clients can forge their address", "X-Forwarded-For $remote_addr")
     } else if origin.uses_tls && scheme.trim() != "https" {

@@ -71,7 +71,7 @@ impl BoundPorts {
                     result
                 })));
             }
-            process::run_until_shutdown::<P>(tasks, signals.map(|it| (it, drain))).await
+            process::run_until_shutdown::<P>(tasks, signals.map(|signals| (signals, drain))).await
         })?
     }
 }

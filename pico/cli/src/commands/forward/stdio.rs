@@ -81,7 +81,7 @@ fn stop_on_signal(
     const EXIT_DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
     let fatal = [SIGHUP, SIGINT, SIGTERM]
         .into_iter()
-        .filter(|it| !pico_io::sys::platform::ignores_signal(*it));
+        .filter(|signal| !pico_io::sys::platform::ignores_signal(*signal));
     let mut signals = signal_hook::iterator::Signals::new(fatal)?;
     let (sender, receiver) = std::sync::mpsc::channel();
     spawn("pico-signals", move || {

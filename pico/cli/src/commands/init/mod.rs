@@ -287,12 +287,13 @@ fn choose_ports(
     }
     let Some(name) = web_server.proxy_name() else { return Ok(()) };
     // Unlike the proxy port, the public ports are not behind the web server.
-    if let Some(range) = keys.get_mut(PROXY_PORTS_KEY).filter(|it| !it.contains(':')) {
+    if let Some(range) = keys.get_mut(PROXY_PORTS_KEY).filter(|range| !range.contains(':')) {
         range.insert(0, ':');
     }
     for key in [PROXY_ADDRESS_KEY, REDIRECT_ADDRESS_KEY] {
-        let is_loopback =
-            |it: &String| it.parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback());
+        let is_loopback = |text: &String| {
+            text.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+        };
         if !keys.get(key).is_none_or(is_loopback) {
             return Err(Refusal(format!(
                 "--{key}: behind {name}, expected a loopback address such as 127.0.0.1:8001; for a \

@@ -52,8 +52,11 @@ Wait until both certificates are valid, because nginx does not start without the
 
 /// Checks that nginx and systemd read the path literally.
 pub(super) fn check_literal_path(directory: &Path) -> Result<(), String> {
-    let special = directory.to_string_lossy().chars().find(|it| "$\"\\*?[%".contains(*it));
-    special.map_or(Ok(()), |it| Err(format!("nginx needs a path without the character {it}")))
+    let special =
+        directory.to_string_lossy().chars().find(|character| "$\"\\*?[%".contains(*character));
+    special.map_or(Ok(()), |character| {
+        Err(format!("nginx needs a path without the character {character}"))
+    })
 }
 
 /// Returns the addresses for the `listen` directives of `port`. They are those of the existing

@@ -139,7 +139,7 @@ acme:
             self.config_line(PROXY_ADDRESS_KEY) + &self.config_line(REDIRECT_ADDRESS_KEY);
         keys += "  # TCP and UDP endpoints can get public ports from this range.\n";
         keys += &Some(self.config_line(PROXY_PORTS_KEY))
-            .filter(|it| !it.is_empty())
+            .filter(|line| !line.is_empty())
             .unwrap_or("#  ports: \":20000-29999\"\n".into());
         let redirects = self.config_values.contains_key(REDIRECT_ADDRESS_KEY);
         let Some(name) = self.web_server.proxy_name() else {
@@ -294,7 +294,7 @@ To add a second node, which shares the certificates and accepts the same invites
         let public = self
             .config_values
             .get(PROXY_PORTS_KEY)
-            .and_then(|it| it.rsplit(':').next())
+            .and_then(|range| range.rsplit(':').next())
             .map(String::from);
         match dns.into_iter().chain(public).reduce(|dns, public| format!("{dns} and {public}")) {
             Some(both) => format!("{web} and {both} (UDP and TCP)"),
@@ -328,7 +328,7 @@ To add a second node, which shares the certificates and accepts the same invites
             let _ = writeln!(text, "\n   Ports below {lowest} need root, or: {remedy}");
         }
         if let Some(address) =
-            self.config_values.get(DNS_ADDRESS_KEY).filter(|it| !it.starts_with(':'))
+            self.config_values.get(DNS_ADDRESS_KEY).filter(|address| !address.starts_with(':'))
         {
             let _ =
                 writeln!(text, "\n   {DNS_ADDRESS_KEY} is {address}. Change it on other nodes.");
@@ -346,8 +346,9 @@ To add a second node, which shares the certificates and accepts the same invites
 
 /// Returns the command that starts the server's unit, if the package or the user has installed one.
 fn unit_start_command() -> Option<String> {
-    let mut units =
-        ["/etc", "/usr/lib"].iter().map(|it| format!("{it}/systemd/system/pico-server.service"));
+    let mut units = ["/etc", "/usr/lib"]
+        .iter()
+        .map(|directory| format!("{directory}/systemd/system/pico-server.service"));
     let text = units.find_map(|unit| std::fs::read_to_string(unit).ok())?;
     let sudo = sudo::prefix();
     text.contains("server.env").then(|| {

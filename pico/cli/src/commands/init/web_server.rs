@@ -66,7 +66,7 @@ impl ListeningSockets {
         let Ok(mut table) = fs::read_to_string("/proc/net/tcp") else {
             let all =
                 [HTTP_PORT, HTTPS_PORT].map(|port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
-            return Self(all.into_iter().filter(|it| connect(*it).is_some()).collect());
+            return Self(all.into_iter().filter(|address| connect(*address).is_some()).collect());
         };
         table += &fs::read_to_string("/proc/net/tcp6").unwrap_or_default();
         Self(table.lines().filter_map(parse_listener).collect())
@@ -74,7 +74,7 @@ impl ListeningSockets {
 
     /// Returns the addresses on which `port` is in use, with IPv4 first.
     pub(super) fn addresses_on(&self, port: u16) -> Vec<IpAddr> {
-        self.0.iter().filter(|it| it.port() == port).map(SocketAddr::ip).collect()
+        self.0.iter().filter(|address| address.port() == port).map(SocketAddr::ip).collect()
     }
 
     /// Returns `preferred`, or else the first free port from `next` on.

@@ -121,7 +121,7 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
 /// Returns the bodies of the requests that restore the backup, or only its `--tenant`.
 fn load_pages(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
     let pages = match backup_path(matches) {
-        Some(path) => File::open(path).and_then(|mut it| backup_file::read(&mut it)),
+        Some(path) => File::open(path).and_then(|mut file| backup_file::read(&mut file)),
         None => backup_file::read(&mut io::stdin().lock()),
     };
     let name = backup_path(matches).unwrap_or(Path::new("standard input")).display();
@@ -140,14 +140,20 @@ fn required_records(path: &Path) -> Option<RequiredVersions> {
     let pages = backup_file::read(&mut File::open(path).ok()?).ok()?;
     let (all, now) =
         (pages.iter().flat_map(backup_file::page_records).flatten(), Clock::unix_now());
-    let lasting = all.filter(|it| it.expires.as_unix() > now && !is_bookkeeping(it));
+    let lasting = all.filter(|record| record.expires.as_unix() > now && !is_bookkeeping(record));
     let lag = |kind| if kind == Kind::USAGE { USAGE_LAG_MILLIS } else { 0 };
-    Some(lasting.map(|it| ((it.kind, it.key), it.version.saturating_sub(lag(it.kind)))).collect())
+    Some(
+        lasting
+            .map(|record| {
+                ((record.kind, record.key), record.version.saturating_sub(lag(record.kind)))
+            })
+            .collect(),
+    )
 }
 
 /// Returns `None` for standard input or output.
 fn backup_path(matches: &ArgMatches) -> Option<&Path> {
-    matches.get_one::<PathBuf>("file").map(PathBuf::as_path).filter(|it| it.as_os_str() != "-")
+    matches.get_one::<PathBuf>("file").map(PathBuf::as_path).filter(|path| path.as_os_str() != "-")
 }
 
 /// Writes all pages, and returns the output of `--json`.
@@ -184,7 +190,7 @@ fn export(
 fn replace_file<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
     // The rename must replace neither a symbolic link nor a device.
     let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
-    if path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
+    if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("expected a regular file, or - for standard output"));
     }
     let random: [u8; 32] = random_bytes()?;
@@ -198,7 +204,7 @@ fn replace_file<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -
         let _ = fs::remove_file(&temporary);
     } else if let Some(directory) = path.parent() {
         // Not every system can sync a directory.
-        let _ = File::open(directory).and_then(|it| it.sync_all());
+        let _ = File::open(directory).and_then(|file| file.sync_all());
     }
     written
 }

@@ -75,7 +75,7 @@ pub(super) fn page_records(page: &Value) -> io::Result<Vec<Record>> {
 
 /// Returns null if the line is missing, too long or not JSON.
 fn parse_line(line: Option<&str>, hash: &mut Context) -> Value {
-    let line = line.filter(|it| it.len() < LINE_MAX_BYTES).unwrap_or_default();
+    let line = line.filter(|line| line.len() < LINE_MAX_BYTES).unwrap_or_default();
     hash.update(line.as_bytes());
     serde_json::from_str(line).unwrap_or_default()
 }

@@ -39,7 +39,7 @@ pub(super) fn command() -> Command {
         flag("invite", "Print only the invite, for pico login").conflicts_with("json"),
     ];
     let extension = option("lifetime", "DURATION", "New time until the token expires, or never")
-        .value_parser(|it: &str| (it != "never").then(|| parse_lifetime(it)).transpose());
+        .value_parser(|text: &str| (text != "never").then(|| parse_lifetime(text)).transpose());
     let changes = ArgGroup::new("changes").args(["description", "lifetime"]);
     let actions = [
         api_command("create", "Create a credential, and print its token once", create),
@@ -113,7 +113,7 @@ fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(
         }
         invite.unwrap_or(token)
     } else if io::stdout().is_terminal() {
-        let invite = invite.map(|it| format!("\nInvite, for pico login:\n{it}"));
+        let invite = invite.map(|invite| format!("\nInvite, for pico login:\n{invite}"));
         format!("{}\nToken:\n{token}\n{}", format_details(&credential), invite.unwrap_or_default())
             .into()
     } else {
@@ -153,9 +153,9 @@ impl Row for Credential {
             Scope::Manage => "manage",
         };
         let mark = if self.state == "expired" { " (expired)" } else { "" };
-        let creator = self.created_by.as_ref().map(|it| match it.role.name() {
-            "tenant" => format!("credential {}", it.token_id),
-            role => format!("{role} {}", it.actor).trim_end().into(),
+        let creator = self.created_by.as_ref().map(|creator| match creator.role.name() {
+            "tenant" => format!("credential {}", creator.token_id),
+            role => format!("{role} {}", creator.actor).trim_end().into(),
         });
         vec![
             self.id.clone(),

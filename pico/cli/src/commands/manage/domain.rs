@@ -72,7 +72,8 @@ fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<
     let endpoint = arg_value(matches, "endpoint").unwrap_or_default();
     let before = get_if_exists(session, target)?;
     let current: Option<Domain> = before.as_ref().map(parse).transpose()?;
-    if let Some(held) = current.as_ref().filter(|it| it.verified && !matches.get_flag("move"))
+    if let Some(held) =
+        current.as_ref().filter(|domain| domain.verified && !matches.get_flag("move"))
         && let Ok(name) = parse_tenant_name(owning_tenant(&held.endpoint))
         && !name.eq_ignore_ascii_case(owning_tenant(endpoint))
         && get_if_exists(session, &format!("/tenants/{name}"))?.is_some()
@@ -82,7 +83,7 @@ fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<
             escape(&held.name)
         )));
     }
-    let etag = current.map(|it| it.common.etag);
+    let etag = current.map(|domain| domain.common.etag);
     replace_if_match(session, target, etag.as_deref(), &json!({ "endpoint": endpoint }))
         .inspect(|after| warn_if_unchanged(before.as_ref(), after))
 }

@@ -55,7 +55,8 @@ fn command_group(
     help: &'static str,
     actions: impl IntoIterator<Item = Command>,
 ) -> Command {
-    let actions = actions.into_iter().map(|it| super::move_notes_to_long_help(it.after_help(help)));
+    let actions =
+        actions.into_iter().map(|action| super::move_notes_to_long_help(action.after_help(help)));
     let group = Command::new(name).alias(format!("{name}s")).about(about).after_help(help);
     group.subcommand_required(true).subcommands(actions)
 }
@@ -69,11 +70,11 @@ fn api_command(
     let synonyms = SYNONYMS.into_iter().find(|all| all.contains(&name)).unwrap_or_default();
     Command::new(name)
         .about(about)
-        .aliases(synonyms.iter().filter(|it| **it != name))
+        .aliases(synonyms.iter().filter(|synonym| **synonym != name))
         .args(arguments)
         .arg(flag("json", "Print the result as JSON"))
         .next_help_heading("Connection")
-        .args(admin::arguments().map(|it| it.hide_short_help(true)))
+        .args(admin::arguments().map(|argument| argument.hide_short_help(true)))
 }
 
 /// Defines the flag with which a new or recovered tenant takes over names that are in use.

@@ -89,7 +89,7 @@ pub(super) fn format_table<T: Row>(page: &Value) -> io::Result<String> {
 
 pub(super) fn format_details<T: Row>(object: &T) -> String {
     let names: Vec<_> =
-        T::COLUMNS.iter().map(|it| it.trim_end_matches('>').to_lowercase()).collect();
+        T::COLUMNS.iter().map(|column| column.trim_end_matches('>').to_lowercase()).collect();
     let lines = names.iter().map(String::as_str).zip(object.cells());
     format_key_values(
         &lines.filter(|(_, value)| !value.is_empty()).collect::<Vec<_>>(),

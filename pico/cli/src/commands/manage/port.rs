@@ -54,7 +54,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         }
         "add" => {
             let named: Vec<_> =
-                ["tcp", "udp"].into_iter().filter(|it| matches.get_flag(it)).collect();
+                ["tcp", "udp"].into_iter().filter(|flag| matches.get_flag(flag)).collect();
             let has_default_protocol = named.is_empty();
             let body = json!({
                 "endpoint": arg_value(matches, "endpoint"),
@@ -96,7 +96,7 @@ pub(in crate::commands) fn create(session: &mut Session, body: &Value) -> io::Re
 }
 
 pub(in crate::commands) fn parse_port_number(text: &str) -> Result<u16, &'static str> {
-    text.parse().ok().filter(|it| *it > 0).ok_or("expected a port from 1 to 65535")
+    text.parse().ok().filter(|number| *number > 0).ok_or("expected a port from 1 to 65535")
 }
 
 impl Row for Port {

@@ -25,7 +25,7 @@ use std::io::{self, IsTerminal as _};
 pub(super) fn command() -> Command {
     let endpoint =
         || positional_arg("endpoint", "An endpoint, or 'NAME-*' for all with that prefix");
-    let ids = setting_flags().map(|it| it.get_id().clone());
+    let ids = setting_flags().map(|flag| flag.get_id().clone());
     let about = "Create a rule, or change some of its keys";
     let set = api_command("set", about, [endpoint()].into_iter().chain(setting_flags()))
         .aliases(["create", "add"])
@@ -98,7 +98,7 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let had_users = rule.contains_key("users") || rule.contains_key("allow");
     let had_denylist = rule.contains_key("deny-networks");
     apply_flags(&mut rule, matches)?;
-    if had_denylist && !key_names().any(|key| rule.get(key).is_some_and(|it| *it != false)) {
+    if had_denylist && !key_names().any(|key| rule.get(key).is_some_and(|value| *value != false)) {
         let why = format!("an empty rule would replace a wider one; run pico rule delete {name}");
         return Err(Refusal(why).into());
     }
@@ -196,7 +196,7 @@ fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failu
         }
         users.retain(|line| user_name(line) != user_name(user));
         let password = (!user.contains(':')).then(|| ask_password(user)).transpose()?;
-        users.push(password.map_or_else(|| user.into(), |it| format!("{user}:{it}")));
+        users.push(password.map_or_else(|| user.into(), |password| format!("{user}:{password}")));
     }
     Ok(())
 }
@@ -208,7 +208,8 @@ fn user_name(line: &str) -> &str {
 fn read_users(file: &str) -> Result<Vec<String>, String> {
     let text =
         secret::read("--users-file", if file == "-" { "/dev/stdin" } else { file }.as_ref())?;
-    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let lines =
+        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let users: Option<Vec<_>> = lines.map(|line| parse_user_line(line).ok()).collect();
     let expected = "--users-file: expected one or more lines, each with NAME:PASSWORD";
     users.filter(|all| !all.is_empty()).ok_or_else(|| expected.into())
@@ -260,7 +261,8 @@ impl Row for Rule {
         ];
         let cell =
             |keys: &str| keys.split(' ').flat_map(|key| items(&key)).collect::<Vec<_>>().join(", ");
-        let has_column = |key: &&str| columns.iter().any(|it| it.split(' ').any(|it| it == *key));
+        let has_column =
+            |key: &&str| columns.iter().any(|column| column.split(' ').any(|word| word == *key));
         let others = KEYS.iter().map(|key| key.name).filter(|key| !has_column(key));
         let others = others.filter(|key| self.0.contains_key(*key));
         let others: Vec<_> = others.map(|key| format!("{key}: {}", cell(key))).collect();

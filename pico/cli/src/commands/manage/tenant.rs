@@ -54,17 +54,17 @@ pub(super) fn command() -> Command {
 fn setting_flags() -> [Arg; 6] {
     let number = |name, help| {
         option(name, "NUMBER", help)
-            .value_parser(|it: &str| parse_limit(it, |it| parse_count(it, COUNT_MAX)))
+            .value_parser(|text: &str| parse_limit(text, |text| parse_count(text, COUNT_MAX)))
     };
     [
         number("endpoints", "Maximum number of online endpoints, or off"),
         number("tunnels", "Maximum number of tunnels, or off"),
         number("requests", "Maximum requests per second, or off"),
         option("bandwidth", "RATE", "Maximum data per second, such as 10MiB or 50Mbit, or off")
-            .value_parser(|it: &str| parse_limit(it, parse_bandwidth)),
+            .value_parser(|text: &str| parse_limit(text, parse_bandwidth)),
         option("ports", "NUMBER", "Number of public ports to reserve for the tenant").value_parser(
-            |it: &str| {
-                it.parse::<u16>().map_err(
+            |text: &str| {
+                text.parse::<u16>().map_err(
                     |_| "expected a count, such as 16; for a certain number, use pico port add",
                 )
             },
@@ -188,11 +188,11 @@ impl Row for Tenant {
 
     fn cells(&self) -> Vec<String> {
         let limits = [
-            self.limits.endpoints.map(|it| format!("{it} endpoints")),
-            self.limits.tunnels.map(|it| format!("{it} tunnels")),
-            self.limits.requests.map(|it| format!("{it} requests/s")),
-            self.limits.bandwidth.map(|it| units::format_size(it) + "/s"),
-            self.port_ranges.as_ref().map(|it| format!("ports {it}")),
+            self.limits.endpoints.map(|count| format!("{count} endpoints")),
+            self.limits.tunnels.map(|count| format!("{count} tunnels")),
+            self.limits.requests.map(|count| format!("{count} requests/s")),
+            self.limits.bandwidth.map(|bytes| units::format_size(bytes) + "/s"),
+            self.port_ranges.as_ref().map(|ranges| format!("ports {ranges}")),
         ];
         let limits = limits.into_iter().flatten().reduce(|all, one| all + ", " + &one);
         vec![

@@ -39,7 +39,8 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
         (has(Restriction::Certificate), "with a client certificate"),
         (has(Restriction::Networks), "from the allowed networks"),
     ];
-    let conditions: Vec<_> = conditions.iter().filter(|it| it.0).map(|it| it.1).collect();
+    let conditions: Vec<_> =
+        conditions.iter().filter(|condition| condition.0).map(|condition| condition.1).collect();
     let clients = if conditions.is_empty() {
         "anyone who can reach the server".into()
     } else {

@@ -48,7 +48,7 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
             .all(|kind| matches!(kind, Restriction::Requests | Restriction::Denylist));
     let fields = json!({
         "clients": if is_public { "anyone" } else { "restricted" },
-        "restrictions": restrictions.iter().map(|it| it.name()).collect::<Vec<_>>(),
+        "restrictions": restrictions.iter().map(|restriction| restriction.name()).collect::<Vec<_>>(),
         "public_paths": public_paths,
         "complete": complete,
         "shared": shared,

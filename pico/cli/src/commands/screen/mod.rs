@@ -205,8 +205,8 @@ impl Screen {
             Self::Plain(..) => {
                 print(
                     changed
-                        .flat_map(|it| routes::lines(it, all.len() > 1))
-                        .map(|it| with_timestamp(&it)),
+                        .flat_map(|endpoint| routes::lines(endpoint, all.len() > 1))
+                        .map(|line| with_timestamp(&line)),
                 );
             }
             Self::Json => print(changed.flat_map(routes::json_events)),

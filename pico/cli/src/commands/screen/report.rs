@@ -113,23 +113,26 @@ pub(super) fn set_paused(paused: bool) {
 }
 
 pub(super) fn set_access(endpoint: &str, service: &str, access: &ListenerAccess) {
-    update_endpoint(endpoint, service, |it| it.access = access::lines("", service, access));
+    update_endpoint(endpoint, service, |row| row.access = access::lines("", service, access));
 }
 
 /// Records an event, if it affects the status.
 pub(super) fn record_event(event: &LogEvent) {
     if let LogEvent::Online { endpoint, service, .. } = event {
-        update_endpoint(endpoint, service, |it| (it.status, it.reason) = (Status::Online, None));
+        update_endpoint(endpoint, service, |row| (row.status, row.reason) = (Status::Online, None));
     } else if let LogEvent::Offline { endpoint, service, server, why, .. } = event {
-        update_endpoint(endpoint, service, |it| {
-            it.set_offline(format!("{server}: {}", describe_outage(*why, endpoint)));
+        update_endpoint(endpoint, service, |row| {
+            row.set_offline(format!("{server}: {}", describe_outage(*why, endpoint)));
         });
     } else if let LogEvent::Rejected { endpoint, service, status, code } = event {
-        update_endpoint(endpoint, service, |it| {
-            it.set_offline(format!("refused with {}", describe_rejection(*status, code, endpoint)));
+        update_endpoint(endpoint, service, |row| {
+            row.set_offline(format!(
+                "refused with {}",
+                describe_rejection(*status, code, endpoint)
+            ));
         });
     } else if let LogEvent::PublicUrls { endpoint, service, urls } = event {
-        update_endpoint(endpoint, service, |it| it.urls.clone_from(urls));
+        update_endpoint(endpoint, service, |row| row.urls.clone_from(urls));
     } else if let LogEvent::ServiceUnreachable { endpoint, service, fault } = event {
         set_service_error(endpoint, service, Some(describe_service_error(service, *fault)));
     } else if let LogEvent::Draining { .. } = event {
@@ -150,7 +153,7 @@ pub(crate) fn record_host_event(event: &Event) {
 }
 
 fn set_service_error(endpoint: &str, service: &str, error: Option<String>) {
-    update_endpoint(endpoint, service, |it| it.service_error = error);
+    update_endpoint(endpoint, service, |row| row.service_error = error);
 }
 
 impl Endpoint {

@@ -94,7 +94,7 @@ impl Account {
         let [name, _, id, group, .., home, _] = fields[..] else { return None };
         let mut groups = vec![group.parse().ok()?];
         let listed = program_output(&["id", "-G", "--", name]).unwrap_or_default();
-        groups.extend(listed.split(' ').filter(|it| *it != group).flat_map(str::parse::<u32>));
+        groups.extend(listed.split(' ').filter(|name| *name != group).flat_map(str::parse::<u32>));
         Some(Self { name: name.into(), id: id.parse().ok()?, home: Some(home.into()), groups })
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn run(
 ) -> Result<Requirements, Failure> {
     let needed = command.config.as_deref().and_then(Path::parent);
     let needed = needed.or(command.directory.ancestors().last()).map(Path::to_owned);
-    let needed = needed.filter(|it| *it != command.directory);
+    let needed = needed.filter(|directory| *directory != command.directory);
     let Invocation { arguments, environment, .. } = &*command;
     let check = |directory: &Path| run_in(directory, program, arguments, environment, account);
     let add_account_hint = |failure| match failure {
@@ -88,7 +88,7 @@ pub(super) fn run(
         }
         Failure::Usage(_) | Failure::Runtime(_) => failure,
     };
-    let moved = needed.and_then(|it| Some((check(&it).ok()?, it)));
+    let moved = needed.and_then(|directory| Some((check(&directory).ok()?, directory)));
     let (needs, warnings) = match moved {
         Some((result, directory)) if !result.0.uses_working_directory() => {
             command.directory = directory;
@@ -145,7 +145,8 @@ fn run_in(
         child.current_dir(directory).output()
     };
     let groups = account.candidate_groups();
-    let is_valid = |it: &io::Result<Output>| it.as_ref().is_ok_and(|it| it.status.success());
+    let is_valid =
+        |result: &io::Result<Output>| result.as_ref().is_ok_and(|output| output.status.success());
     let mut attempts = groups.iter().copied().map(attempt);
     let first = attempts.next().unwrap_or_else(|| attempt(None));
     let result = if is_valid(&first) { first } else { attempts.find(is_valid).unwrap_or(first) };
@@ -182,30 +183,32 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
             (settings, Requirements { protection, ..Requirements::default() })
         }
     };
-    let value = |key: &str| settings.iter().find(|it| it.key == key).map(|it| it.value.as_str());
+    let value = |key: &str| {
+        settings.iter().find(|setting| setting.key == key).map(|setting| setting.value.as_str())
+    };
     let file = |key: &str| path::absolute(value(key)?).ok();
     let parent = |key| Some(file(key)?.parent()?.to_owned());
-    let addresses = settings.iter().filter(|it| it.key.ends_with("-addr"));
-    let addresses = addresses.filter(|it| !it.key.contains("advertise"));
-    let ports = addresses.filter_map(|it| it.value.rsplit(':').next()?.parse().ok());
+    let addresses = settings.iter().filter(|setting| setting.key.ends_with("-addr"));
+    let addresses = addresses.filter(|setting| !setting.key.contains("advertise"));
+    let ports = addresses.filter_map(|setting| setting.value.rsplit(':').next()?.parse().ok());
     let state_directory = file("state-dir");
     let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
     let paths: Vec<_> = needs.paths.iter().cloned().chain(configured_paths(&settings)).collect();
     let cluster_keys = ["grace-period", "drain-delay", "cluster.join", "gossip.bind-addr"];
     let is_default_single_server = value("drain-delay").is_some()
-        && settings
-            .iter()
-            .all(|it| !cluster_keys.contains(&it.key.as_str()) || it.from == "default");
+        && settings.iter().all(|setting| {
+            !cluster_keys.contains(&setting.key.as_str()) || setting.from == "default"
+        });
     let needs = Requirements {
         paths,
         drains_briefly: daemon::grace_period(&settings).is_some() || is_default_single_server,
         grace_period: value("grace-period")
-            .and_then(|it| parse_positive_duration(it).ok())
+            .and_then(|text| parse_positive_duration(text).ok())
             .unwrap_or_default(),
         state_directory,
         writable: OUTPUT_FILE_KEYS.into_iter().filter_map(parent).chain(exported).collect(),
         lowest_port: ports.filter(|port| *port != 0).min(),
-        uses_tmp: settings.iter().any(|it| it.value.contains("/tmp/")),
+        uses_tmp: settings.iter().any(|setting| setting.value.contains("/tmp/")),
         ..needs
     };
     #[cfg(unix)]
@@ -284,18 +287,24 @@ fn warn_about_uncovered_endpoints(agent: &Agent) {
 
 /// Returns the host of a listener's service and of each route, and the path of a folder or socket.
 fn service_locations(listener: &ListenerOptions) -> impl Iterator<Item = (&str, Option<&str>)> {
-    let routes = listener.routes.iter().map(|it| (&it.backend.service, &it.backend.in_process));
+    let routes =
+        listener.routes.iter().map(|route| (&route.backend.service, &route.backend.in_process));
     let all = [(&listener.service, &listener.in_process)].into_iter().chain(routes);
     all.map(|(service, folder)| {
-        (&*service.host, folder.as_ref().map(|it| &*it.name).or(service.host.strip_prefix("unix:")))
+        (
+            &*service.host,
+            folder.as_ref().map(|folder| &*folder.name).or(service.host.strip_prefix("unix:")),
+        )
     })
 }
 
 /// Returns the values of the keys that name files or directories.
 fn configured_paths(settings: &[Setting]) -> impl Iterator<Item = PathBuf> {
-    let is_file = |it: &&Setting| PATH_KEY_SUFFIXES.iter().any(|end| it.key.ends_with(end));
-    let given = settings.iter().filter(|it| it.from != "default" && !it.value.is_empty());
-    given.filter(is_file).flat_map(|it| it.value.split(", ")).map(PathBuf::from)
+    let is_file =
+        |setting: &&Setting| PATH_KEY_SUFFIXES.iter().any(|end| setting.key.ends_with(end));
+    let given =
+        settings.iter().filter(|setting| setting.from != "default" && !setting.value.is_empty());
+    given.filter(is_file).flat_map(|setting| setting.value.split(", ")).map(PathBuf::from)
 }
 
 fn forwarder_requirements(matches: &ArgMatches) -> Result<(Vec<Setting>, Requirements), Refusal> {
@@ -318,7 +327,7 @@ fn export_directory(
     directory: Option<PathBuf>,
     state: Option<&Path>,
 ) -> Result<Option<PathBuf>, Refusal> {
-    match directory.filter(|it| !state.is_some_and(|state| it.starts_with(state))) {
+    match directory.filter(|directory| !state.is_some_and(|state| directory.starts_with(state))) {
         Some(missing) if !missing.is_dir() => Err(Refusal(format!(
             "acme.export-dir: {} is not a directory; create it, and make {} its owner",
             shell_quote_path(&missing),
@@ -331,7 +340,7 @@ fn export_directory(
 /// Rejects the default server. After a later `pico login`, a restart would otherwise move the
 /// service to that profile's server, which may be public.
 fn require_explicit_server(settings: &[Setting], key: &str) -> Result<(), Refusal> {
-    if settings.iter().any(|it| it.key == key && it.from == "default") {
+    if settings.iter().any(|setting| setting.key == key && setting.from == "default") {
         return Err(Refusal(format!("a service needs a server; run pico login, or pass --{key}")));
     }
     Ok(())

@@ -55,7 +55,7 @@ pub(super) fn uninstall(matches: &ArgMatches) -> Result<(), Failure> {
         let restrictions = service
             .record()
             .filter(Record::is_agent)
-            .map(|it| protection::describe_restrictions(&it));
+            .map(|record| protection::describe_restrictions(&record));
         if apply_steps(manager.uninstall_steps(name), flags, *manager)? {
             log::write_stdout(&format!("Stopped and removed {name}."))?;
             if let Some(all) = restrictions.filter(|all| !all.is_empty()) {
@@ -81,8 +81,8 @@ pub(super) fn with_service(
         }
         [] => Err(Refusal("no service is installed".into()).into()),
         several => {
-            let label = |it: &InstalledService<'_>| {
-                format!("{} (--{})", it.name, it.manager.scope().name())
+            let label = |service: &InstalledService<'_>| {
+                format!("{} (--{})", service.name, service.manager.scope().name())
             };
             let names = several.iter().map(label).collect::<Vec<_>>().join(", ");
             Err(Refusal(format!("name one of these services: {names}")).into())
@@ -114,10 +114,11 @@ pub(super) fn wait_for_start(
     headline: &str,
     details: impl FnOnce(&[Endpoint]) -> Vec<String>,
 ) -> io::Result<()> {
-    let current = || Some(service.report().filter(|it| it.started_ms >= since_ms)?.endpoints);
-    let is_settled = |it: &Endpoint| match it.status {
+    let current =
+        || Some(service.report().filter(|report| report.started_ms >= since_ms)?.endpoints);
+    let is_settled = |endpoint: &Endpoint| match endpoint.status {
         Status::Connecting => false,
-        Status::Online => !it.access.is_empty(),
+        Status::Online => !endpoint.access.is_empty(),
         Status::Offline => true,
     };
     pause(STARTUP_SETTLE_TIME);
@@ -129,7 +130,7 @@ pub(super) fn wait_for_start(
     let (name, endpoints) = (&service.name, current());
     let logs = service.command("logs");
     if service.state() != State::Running {
-        let reasons = endpoints.iter().flatten().filter_map(|it| it.reason.as_deref());
+        let reasons = endpoints.iter().flatten().filter_map(|endpoint| endpoint.reason.as_deref());
         let reason =
             reasons.map(|why| format!(": {}", log::escape(why))).next().unwrap_or_default();
         return Err(io::Error::other(format!(
@@ -139,7 +140,7 @@ pub(super) fn wait_for_start(
         )));
     }
     let outage = status::outage_summary(endpoints.as_deref());
-    let caveat = outage.map(|it| format!(", but it is {it}")).unwrap_or_default();
+    let caveat = outage.map(|outage| format!(", but it is {outage}")).unwrap_or_default();
     let mut lines = vec![format!("{headline}{caveat}.\n")];
     lines.extend(details(endpoints.as_deref().unwrap_or_default()));
     lines.extend(service.describe_endpoints(endpoints.as_deref()));

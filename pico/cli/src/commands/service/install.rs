@@ -200,7 +200,7 @@ fn prepare_service(
     }
     let variables = command.environment.keys();
     let variables =
-        variables.filter(|it| it.starts_with("PICO_") && *it != daemon::STATUS_FILE_VARIABLE);
+        variables.filter(|name| name.starts_with("PICO_") && *name != daemon::STATUS_FILE_VARIABLE);
     let record = Record {
         program: Some(program.clone()),
         arguments: command.arguments,
@@ -222,8 +222,11 @@ fn prepare_service(
 /// Describes a new service. The URL that the profile predicts stands in for that of the server.
 fn describe_new_service(service: &Service, endpoints: &[Endpoint]) -> Vec<String> {
     let user = if cfg!(windows) { windows::ACCOUNT } else { &service.account.name };
-    let url =
-        service.requirements.url.iter().filter(|_| endpoints.iter().all(|it| it.urls.is_empty()));
+    let url = service
+        .requirements
+        .url
+        .iter()
+        .filter(|_| endpoints.iter().all(|endpoint| endpoint.urls.is_empty()));
     [format!("Command    {}", service.record.command_line()), format!("User       {user}")]
         .into_iter()
         .chain(url.map(|url| format!("URL        {}", log::escape(url))))

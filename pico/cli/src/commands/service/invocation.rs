@@ -65,7 +65,9 @@ impl Invocation {
         variables: &[String],
     ) -> Result<Self, Refusal> {
         let (path, matches) = innermost_subcommand(matches);
-        let command = path.iter().fold(pico, |it, name| it.find_subcommand(name).unwrap_or(it));
+        let command = path
+            .iter()
+            .fold(pico, |command, name| command.find_subcommand(name).unwrap_or(command));
         check_restartable(&path, matches)?;
         let config = config_file(&path, matches)?;
         let mut invocation = Self {
@@ -75,8 +77,8 @@ impl Invocation {
             name: default_name(&path, matches, config.as_deref()),
             config,
         };
-        let is_typed = |it: &&Arg| {
-            let id = it.get_id().as_str();
+        let is_typed = |argument: &&Arg| {
+            let id = argument.get_id().as_str();
             id != CONFIG_ARG && matches.value_source(id) == Some(ValueSource::CommandLine)
         };
         for argument in command.get_arguments().filter(is_typed) {
@@ -200,9 +202,12 @@ fn directory(
         };
         let id = argument.get_id().as_str();
         let is_secret = id == BASIC_AUTH_ARG || AGENT_KEYS.is_secret(id);
-        arg_values(matches, argument).iter().any(|it| !is_secret && (is_path || resembles_path(it)))
+        arg_values(matches, argument)
+            .iter()
+            .any(|value| !is_secret && (is_path || resembles_path(value)))
     };
-    let has_path = command.get_arguments().filter(|it| it.get_id() != CONFIG_ARG).any(may_be_path);
+    let has_path =
+        command.get_arguments().filter(|argument| argument.get_id() != CONFIG_ARG).any(may_be_path);
     let here = env::current_dir()
         .map_err(|why| Refusal(format!("cannot find the current directory: {why}")))?;
     Ok(match config {
@@ -251,7 +256,7 @@ fn default_name(path: &[&str], matches: &ArgMatches, config: Option<&Path>) -> S
         (_, Some(endpoint), _) => endpoint.into(),
         (_, None, Some(addr)) => {
             let folder = Path::new(addr).canonicalize().ok();
-            let folder = folder.as_deref().and_then(Path::file_name).and_then(|it| it.to_str());
+            let folder = folder.as_deref().and_then(Path::file_name).and_then(|name| name.to_str());
             format!("{kind}-{}", folder.unwrap_or(addr))
         }
         (_, None, None) => match stem.filter(|stem| ![kind, "pico"].contains(stem)) {

@@ -169,7 +169,8 @@ impl Manager for Launchd {
     /// until then the label cannot be loaded again.
     fn stop(&self, name: &str) -> Step {
         let target = self.service_target(name);
-        let timeout = self.directory(name).record().map_or(Duration::ZERO, |it| it.stop_timeout());
+        let timeout =
+            self.directory(name).record().map_or(Duration::ZERO, |record| record.stop_timeout());
         Step::new(format!("# Run launchctl bootout {target}, if it is loaded"), move || {
             let result = program_output(&["launchctl", "bootout", &target]);
             let is_gone = || program_output(&["launchctl", "print", &target]).is_err();

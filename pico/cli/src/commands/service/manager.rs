@@ -67,7 +67,7 @@ pub(super) trait Manager {
     fn installed_names(&self) -> Vec<String> {
         let entries = fs::read_dir(self.services_directory()).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-        let mut names: Vec<_> = names.filter(|it| full_name(it).as_ref() == Ok(it)).collect();
+        let mut names: Vec<_> = names.filter(|name| full_name(name).as_ref() == Ok(name)).collect();
         names.sort_unstable();
         names
     }
@@ -225,10 +225,10 @@ pub(super) fn not_managed_error(what: &str) -> Refusal {
 
 /// Returns the user's configuration directory if `is_xdg`, and otherwise the home directory.
 fn user_base_directory(is_xdg: bool) -> Result<PathBuf, Refusal> {
-    let variable = |name| env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
+    let variable = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let home = variable("HOME");
     let base = if is_xdg {
-        variable("XDG_CONFIG_HOME").or(home.map(|it| it.join(".config")))
+        variable("XDG_CONFIG_HOME").or(home.map(|home| home.join(".config")))
     } else {
         home
     };

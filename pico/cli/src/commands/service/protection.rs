@@ -22,7 +22,7 @@ impl Protection {
     pub(super) fn of_listener(listener: &ListenerOptions) -> Self {
         let mut all = vec![(listener.tcp.is_some_and(|tcp| tcp.private), "private access")];
         if let Some(rule) = &listener.rule {
-            let has_all_networks = rule.networks.iter().any(|it| it.prefix_len() == 0);
+            let has_all_networks = rule.networks.iter().any(|network| network.prefix_len() == 0);
             all.extend([
                 (matches!(rule.authentication, Authentication::Basic(_)), "password"),
                 (matches!(rule.authentication, Authentication::Login(_)), "login"),
@@ -39,16 +39,25 @@ impl Protection {
                 Some(_) => listener.service_name(),
                 None => format!("{}:{}", listener.service.host, listener.service.port),
             },
-            restrictions: all.iter().filter(|it| it.0).map(|it| it.1.into()).collect(),
+            restrictions: all
+                .iter()
+                .filter(|restriction| restriction.0)
+                .map(|restriction| restriction.1.into())
+                .collect(),
         }
     }
 
     pub(super) fn of_server(settings: &[Setting]) -> Self {
         let guards = settings
             .iter()
-            .filter(|it| SERVER_KEYS.is_security_setting(&it.key) && !it.value.is_empty())
+            .filter(|setting| {
+                SERVER_KEYS.is_security_setting(&setting.key) && !setting.value.is_empty()
+            })
             .filter(|setting| setting.key != "security-level" || setting.value != "1");
-        Self { restrictions: guards.map(|it| it.key.clone()).collect(), ..Self::default() }
+        Self {
+            restrictions: guards.map(|setting| setting.key.clone()).collect(),
+            ..Self::default()
+        }
     }
 
     fn has_same_endpoint(&self, other: &Self) -> bool {
@@ -72,15 +81,17 @@ pub(super) fn describe_lost_restrictions(
     let (mut lost, mut overlaps) = (BTreeSet::new(), replaces);
     for now in new.protection.iter().flatten() {
         for before in [old.protection.as_deref().unwrap_or_default(), current] {
-            let mut same: Vec<_> = before.iter().filter(|it| it.has_same_endpoint(now)).collect();
+            let mut same: Vec<_> =
+                before.iter().filter(|listener| listener.has_same_endpoint(now)).collect();
             if same.is_empty() && replaces {
                 // The endpoint has another name or protocol.
-                same.extend(before.iter().filter(|it| it.service == now.service));
+                same.extend(before.iter().filter(|listener| listener.service == now.service));
             }
             let Some(first) = same.first() else { continue };
             overlaps = true;
             let kinds = first.restrictions.difference(&now.restrictions);
-            let kinds = kinds.filter(|kind| same.iter().all(|it| it.restrictions.contains(*kind)));
+            let kinds = kinds
+                .filter(|kind| same.iter().all(|listener| listener.restrictions.contains(*kind)));
             lost.extend(kinds.map(|kind| first.describe(kind)));
         }
     }
@@ -113,7 +124,9 @@ pub(super) fn describe_restrictions(record: &Record) -> Vec<String> {
     let Some(all) = &record.protection else {
         return Vec::from_iter(security_setting_names(record));
     };
-    all.iter().flat_map(|it| it.restrictions.iter().map(|kind| it.describe(kind))).collect()
+    all.iter()
+        .flat_map(|listener| listener.restrictions.iter().map(|kind| listener.describe(kind)))
+        .collect()
 }
 
 /// Returns the flags and variables that restrict access, for a record of an older version.
@@ -122,8 +135,10 @@ fn security_setting_names(record: &Record) -> BTreeSet<String> {
     let keys = keys.chain(SERVER_KEYS.names().filter(|key| SERVER_KEYS.is_security_setting(key)));
     let is_given = |name: &&str| {
         let variable = format!("PICO_{}", name.to_uppercase().replace(['.', '-'], "_"));
-        let mut flags =
-            record.arguments.iter().filter_map(|it| it.strip_prefix("--")?.split('=').next());
+        let mut flags = record
+            .arguments
+            .iter()
+            .filter_map(|argument| argument.strip_prefix("--")?.split('=').next());
         record.variables.contains(&variable) || flags.any(|flag| flag == *name)
     };
     let all = keys.chain(["basic-auth", "allow", "private"]).filter(is_given);

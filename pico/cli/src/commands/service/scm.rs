@@ -87,7 +87,7 @@ pub(super) fn stop(name: &str, timeout: Duration) -> io::Result<()> {
 /// Deletes a service, if it exists.
 pub(super) fn delete(name: &str) -> io::Result<()> {
     let service = open(name, ServiceAccess::DELETE);
-    let deleted = service.and_then(|service| service.map_or(Ok(()), |it| it.delete()));
+    let deleted = service.and_then(|service| service.map_or(Ok(()), |service| service.delete()));
     deleted.map_err(|error| failure(&format!("delete {name}"), error))
 }
 
@@ -96,7 +96,11 @@ pub(super) fn delete(name: &str) -> io::Result<()> {
 pub(super) fn command_line(name: &str) -> Option<String> {
     let service = open(name, ServiceAccess::QUERY_CONFIG).transpose()?;
     let config = service.and_then(|service| service.query_config());
-    Some(config.map(|it| it.executable_path.to_string_lossy().into_owned()).unwrap_or_default())
+    Some(
+        config
+            .map(|config| config.executable_path.to_string_lossy().into_owned())
+            .unwrap_or_default(),
+    )
 }
 
 pub(super) fn state(name: &str) -> State {

@@ -35,14 +35,15 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         // The file of a process that has exited is of interest only if it has the reason.
         let is_current = |all: &Vec<Endpoint>| match state {
             State::Running => true,
-            State::Restarting => all.iter().all(|it| it.status == Status::Offline),
+            State::Restarting => all.iter().all(|endpoint| endpoint.status == Status::Offline),
             State::Stopped | State::Unknown => false,
         };
-        let mut endpoints = service.report().map(|it| it.endpoints).filter(is_current);
+        let mut endpoints = service.report().map(|report| report.endpoints).filter(is_current);
         endpoints.iter_mut().flatten().for_each(test_local_service);
-        let is_down = endpoints.iter().flatten().any(|it| it.service_error.is_some());
+        let is_down = endpoints.iter().flatten().any(|endpoint| endpoint.service_error.is_some());
         let outage = outage_summary(endpoints.as_deref()).or(is_down.then_some("app down"));
-        let summary = outage.map_or(state.name().into(), |it| format!("{}, {it}", state.name()));
+        let summary =
+            outage.map_or(state.name().into(), |outage| format!("{}, {outage}", state.name()));
         let command = record.as_ref().map(Record::command_line).unwrap_or_default();
         table.add_row([name.clone(), summary, scope.into(), command]);
         let mut lines = Vec::new();
@@ -100,7 +101,7 @@ fn test_local_service(endpoint: &mut Endpoint) {
 
 /// Summarizes the endpoints, unless all are online or their status is unknown.
 pub(super) fn outage_summary(endpoints: Option<&[Endpoint]>) -> Option<&'static str> {
-    let online = endpoints?.iter().filter(|it| it.status == Status::Online).count();
+    let online = endpoints?.iter().filter(|endpoint| endpoint.status == Status::Online).count();
     (online < endpoints?.len()).then_some(if online == 0 { "offline" } else { "partly offline" })
 }
 
@@ -174,14 +175,15 @@ impl InstalledService<'_> {
 
     /// Returns whether the service is an agent that is set up to write a status file.
     pub(super) fn writes_status_file(&self) -> bool {
-        self.record().is_some_and(|it| it.is_agent() && it.protection.is_some())
+        self.record().is_some_and(|record| record.is_agent() && record.protection.is_some())
     }
 
     /// Reads the status file, which the service's account controls.
     pub(super) fn report(&self) -> Option<Report> {
         let path = self.manager.status_file(&self.name);
         let file =
-            File::open(Some(path).filter(|it| it.is_file() && self.writes_status_file())?).ok()?;
+            File::open(Some(path).filter(|path| path.is_file() && self.writes_status_file())?)
+                .ok()?;
         serde_json::from_slice(&read_all(file, REPORT_BYTES_MAX).ok()?).ok()
     }
 
@@ -198,7 +200,7 @@ impl InstalledService<'_> {
     /// Describes the `endpoints` of a running service, or why they are unknown.
     pub(super) fn describe_endpoints(&self, endpoints: Option<&[Endpoint]>) -> Vec<String> {
         let mut lines = Vec::new();
-        if endpoints.is_none() && self.record().is_some_and(|it| it.is_agent()) {
+        if endpoints.is_none() && self.record().is_some_and(|record| record.is_agent()) {
             lines.push(if self.writes_status_file() {
                 format!("Status     not reported yet; see {}", self.command("status"))
             } else {

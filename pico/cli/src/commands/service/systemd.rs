@@ -414,8 +414,10 @@ mod tests {
     #[test]
     fn environment_file_is_read_back_with_an_operators_additions() {
         let values = ["", "a=b", "two\nB=lines\n", " \\ \"$HOME\" `x` 'y' \\"];
-        let mut variables: BTreeMap<_, _> =
-            (0..).zip(values).map(|(number, it)| (format!("A{number}"), it.to_owned())).collect();
+        let mut variables: BTreeMap<_, _> = (0..)
+            .zip(values)
+            .map(|(number, value)| (format!("A{number}"), value.to_owned()))
+            .collect();
         let text = render_environment_file(&variables) + "# C=no\n\nD=plain \nE='quoted'";
         variables.extend([("D".into(), "plain".into()), ("E".into(), "quoted".into())]);
         assert_eq!(parse_environment_file(&text), variables);

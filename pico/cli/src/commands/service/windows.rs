@@ -17,7 +17,7 @@ pub(super) struct Windows {
 
 impl Windows {
     pub(super) fn new() -> Self {
-        let directory = env::var_os("ProgramFiles").filter(|it| !it.is_empty());
+        let directory = env::var_os("ProgramFiles").filter(|path| !path.is_empty());
         Self { program_files: directory.unwrap_or_else(|| r"C:\Program Files".into()).into() }
     }
 
@@ -87,7 +87,8 @@ impl Manager for Windows {
     }
 
     fn stop(&self, name: &str) -> Step {
-        let timeout = self.directory(name).record().map_or(Duration::ZERO, |it| it.stop_timeout());
+        let timeout =
+            self.directory(name).record().map_or(Duration::ZERO, |record| record.stop_timeout());
         let (program, name) = (self.program(name), name.to_owned());
         Step::new(format!("# Stop the service {name}, if it is running"), move || {
             scm::stop(&name, timeout)?;

@@ -136,14 +136,14 @@ impl Query {
             View::Endpoint => self.fetch_and_format(
                 session,
                 width,
-                |it: &mut Endpoint| &mut it.page,
+                |endpoint: &mut Endpoint| &mut endpoint.page,
                 endpoint_table,
             ),
             View::Unattributed => {
-                self.fetch_and_format(session, width, |it| it, unattributed_table)
+                self.fetch_and_format(session, width, |page| page, unattributed_table)
             }
-            View::Offline => self.fetch_and_format(session, width, |it| it, offline_table),
-            View::Agents => self.fetch_and_format(session, width, |it| it, agents_table),
+            View::Offline => self.fetch_and_format(session, width, |page| page, offline_table),
+            View::Agents => self.fetch_and_format(session, width, |page| page, agents_table),
         }
     }
 
@@ -320,7 +320,8 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
 /// Returns the node, agent, address, version and subject.
 fn participant_cells(who: &Participants) -> [String; 5] {
     let Participants { node, agent, address, version, subject } = who.clone();
-    [node, agent, address.map(|it| it.to_string()), version, subject].map(Option::unwrap_or_default)
+    [node, agent, address.map(|address| address.to_string()), version, subject]
+        .map(Option::unwrap_or_default)
 }
 
 fn format_message(item: &Item) -> String {

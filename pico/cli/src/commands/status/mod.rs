@@ -54,7 +54,7 @@ pub(super) fn command() -> Command {
     };
     // Every node has the whole history, so its commands have no `--node`.
     let replicated = |name: &'static str, about: &'static str| {
-        let shared = shared.iter().filter(|it| it.get_id() != "node");
+        let shared = shared.iter().filter(|argument| argument.get_id() != "node");
         Command::new(name).about(about).args(shared).args(admin::arguments()).arg(&limit)
     };
     Command::new("status")

@@ -76,7 +76,7 @@ pub(super) fn format_endpoints(
             let problem = endpoint_problem(problems, &row.endpoint, row.protocol.as_deref());
             let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
             let known = reach.get(&row.endpoint, row.protocol.as_deref());
-            let url = known.and_then(|it| it.urls.first().cloned()).unwrap_or_default();
+            let url = known.and_then(|endpoint| endpoint.urls.first().cloned()).unwrap_or_default();
             let access = known.and_then(endpoint_access::describe_access).unwrap_or_default();
             let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
             let endpoint =

@@ -42,7 +42,9 @@ pub(super) fn command() -> Command {
         file(KEYS_FILE_ARG, "File whose first key signs the token [default: from pico.yaml]")
             .long(KEYS_FILE_ARG),
         option(PORT_ARG, "PORT", port)
-            .value_parser(PossibleValuesParser::new(PORT_NAMES).map(|it| it.to_ascii_lowercase()))
+            .value_parser(
+                PossibleValuesParser::new(PORT_NAMES).map(|name| name.to_ascii_lowercase()),
+            )
             .ignore_case(true)
             .default_value("upstream"),
         option(SCOPE_ARG, "SCOPE", "What an admin token allows [default: full]")

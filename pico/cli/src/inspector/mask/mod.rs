@@ -134,13 +134,14 @@ impl Mask {
             find_bytes(text, PLACEHOLDER_PREFIX.as_bytes()).filter(|_| restored.len() <= limit)
         {
             let secrets: &BTreeMap<_, _> = secrets.get_or_insert_with(|| {
-                self.placeholder_numbers.iter().map(|(it, n)| (*n, it)).collect()
+                self.placeholder_numbers.iter().map(|(secret, n)| (*n, secret)).collect()
             });
             restored.extend_from_slice(&text[..at]);
             text = &text[at + PLACEHOLDER_PREFIX.len()..];
             let (digits, rest) =
-                text.split_at(text.iter().take_while(|it| it.is_ascii_digit()).count());
-            let secret = str::from_utf8(digits).ok().and_then(|it| secrets.get(&it.parse().ok()?));
+                text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
+            let secret =
+                str::from_utf8(digits).ok().and_then(|number| secrets.get(&number.parse().ok()?));
             let Some((secret, rest)) = secret.zip(rest.strip_prefix(b"]")) else {
                 restored.extend_from_slice(PLACEHOLDER_PREFIX.as_bytes());
                 continue;

@@ -226,8 +226,9 @@ fn token_offset(word: &[u8]) -> Option<usize> {
         return None;
     }
     let has_prefix = TOKEN_PREFIXES.iter().any(|prefix| word.starts_with(prefix.as_bytes()));
-    let jwt =
-        || find_bytes(word, b"eyJ").filter(|at| word[*at..].split(|it| *it == b'.').count() >= 3);
+    let jwt = || {
+        find_bytes(word, b"eyJ").filter(|at| word[*at..].split(|byte| *byte == b'.').count() >= 3)
+    };
     has_prefix.then_some(0).or_else(jwt).or_else(|| invite_offsets(word).next())
 }
 

@@ -52,7 +52,8 @@ pub(super) fn write(
 
 /// Returns the labels for a routing key. The Prometheus Operator reserves the label `endpoint`.
 fn labels(key: Option<&RouteKey>) -> [(&'static str, &str); 2] {
-    let (name, protocol) = key.map_or(("~other", "any"), |it| (it.id.as_str(), it.protocol.name()));
+    let (name, protocol) =
+        key.map_or(("~other", "any"), |key| (key.id.as_str(), key.protocol.name()));
     [("endpoint_id", name), ("protocol", protocol)]
 }
 

@@ -31,7 +31,12 @@ impl Queue {
         self.ready_owners.extend(was_idle.then(|| Arc::clone(name)));
         let party = self.owners.entry(Arc::clone(name)).or_default();
         party.waiting.retain(|check| check.deadline > now);
-        match party.running.iter_mut().chain(&mut party.waiting).find(|it| it.is_same(&check)) {
+        match party
+            .running
+            .iter_mut()
+            .chain(&mut party.waiting)
+            .find(|queued| queued.is_same(&check))
+        {
             Some(same) => same.deadline = same.deadline.max(check.deadline),
             None => party.waiting.push_back(check),
         }
@@ -55,7 +60,7 @@ impl Queue {
     pub(super) fn finish(&mut self, check: &PasswordCheck) {
         if let Some(party) = self.owners.get_mut(owner_of(check)) {
             party.running = None;
-            party.waiting.make_contiguous().sort_by_key(|it| it.rule == check.rule);
+            party.waiting.make_contiguous().sort_by_key(|queued| queued.rule == check.rule);
             self.ready_owners.push_back(Arc::clone(owner_of(check)));
         }
     }

@@ -69,7 +69,8 @@ fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
 
 #[test]
 fn admin_token_has_the_widest_scope_of_its_rules() {
-    let [read, full] = ["scope: read", "match: {sub: ann}"].map(|it| rule("a", &key_set(), it));
+    let [read, full] =
+        ["scope: read", "match: {sub: ann}"].map(|setting| rule("a", &key_set(), setting));
     for text in [format!("{read}{full}"), format!("{full}{read}")] {
         let rules = rules::parse(
             Path::new("r"),

@@ -75,7 +75,9 @@ impl Agent {
         endpoint: &EndpointId,
         link: Option<Duration>,
     ) -> Result<ListenerRule, String> {
-        if let Some(file) = access.users_file.as_ref().filter(|it| !self.users.contains_key(*it)) {
+        if let Some(file) =
+            access.users_file.as_ref().filter(|path| !self.users.contains_key(*path))
+        {
             let users = match read_users_file(file).map_err(|why| format!("users-file: {why}")) {
                 Err(why) if self.broken_lists == BrokenLists::CloseEndpoints => {
                     self.warnings.push(closed_warning(&why));

@@ -54,12 +54,12 @@ impl Folder {
         #[cfg(unix)]
         if path
             .metadata()
-            .is_ok_and(|it| std::os::unix::fs::FileTypeExt::is_socket(&it.file_type()))
+            .is_ok_and(|metadata| std::os::unix::fs::FileTypeExt::is_socket(&metadata.file_type()))
         {
             return Err(format!("{addr:?} is a Unix socket; put unix: before its path"));
         }
         // This is the result of `${DIR}/` if the variable is empty.
-        if path.canonicalize().is_ok_and(|it| it.parent().is_none()) {
+        if path.canonicalize().is_ok_and(|path| path.parent().is_none()) {
             return Err("the root of the file system cannot be served; name a folder in it".into());
         }
         let slash = if addr.contains(std::path::is_separator) { "" } else { "/" };

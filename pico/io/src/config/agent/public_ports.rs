@@ -59,7 +59,9 @@ impl Agent {
     #[doc(hidden)]
     pub fn request_public_port(&mut self, number: Option<u16>) -> Result<(), String> {
         let listener = self.options().listeners.pop();
-        let Some((endpoint, tcp)) = listener.and_then(|it| Some((it.endpoint, it.tcp?))) else {
+        let Some((endpoint, tcp)) =
+            listener.and_then(|listener| Some((listener.endpoint, listener.tcp?)))
+        else {
             return Ok(());
         };
         if tcp.private {

@@ -73,7 +73,8 @@ impl Agent {
                 continue;
             }
             items::read_headers(item, &mut listener.settings, errors);
-            let entries: Vec<_> = item.entries.iter().filter(|it| is_route_key(&it.name)).collect();
+            let entries: Vec<_> =
+                item.entries.iter().filter(|entry| is_route_key(&entry.name)).collect();
             let is_same_route = |a: &&Entry, b: &&Entry| {
                 a.name != ROUTES_KEY && a.name.split('.').next() == b.name.split('.').next()
             };
@@ -238,7 +239,7 @@ fn folder_route(
 }
 
 fn is_same_set<T: PartialEq>([one, other]: [&[T]; 2]) -> bool {
-    one.iter().all(|it| other.contains(it)) && other.iter().all(|it| one.contains(it))
+    one.iter().all(|item| other.contains(item)) && other.iter().all(|item| one.contains(item))
 }
 
 fn flag_error(why: &str) -> Refusal {

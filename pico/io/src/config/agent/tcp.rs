@@ -174,7 +174,9 @@ pub(super) fn parse_udp_service(text: &str) -> Result<Service, String> {
 }
 
 fn without_scheme<'a>(addr: &'a str, scheme: &str) -> &'a str {
-    addr.split_once("://").filter(|it| it.0.eq_ignore_ascii_case(scheme)).map_or(addr, |it| it.1)
+    addr.split_once("://")
+        .filter(|parts| parts.0.eq_ignore_ascii_case(scheme))
+        .map_or(addr, |parts| parts.1)
 }
 
 pub(super) const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP or UDP";

@@ -40,7 +40,7 @@ fn is_for_server() -> bool {
     let is_own = |name: &str| SERVER_KEYS.find(name).is_some() && !is_shared(name);
     Kind::detect(FILE_NAME) == Kind::Server
         || yaml::read(Path::new(FILE_NAME))
-            .is_ok_and(|file| file.entries.iter().any(|it| is_own(&it.name)))
+            .is_ok_and(|file| file.entries.iter().any(|entry| is_own(&entry.name)))
 }
 
 /// Rejects a file that another user has put into a shared directory such as `/tmp`, because a
@@ -48,7 +48,7 @@ fn is_for_server() -> bool {
 #[cfg(unix)]
 fn check_owner() -> Result<(), Refusal> {
     use std::os::unix::fs::MetadataExt as _;
-    let owner = |path| Path::new(path).symlink_metadata().ok().map(|it| it.uid());
+    let owner = |path| Path::new(path).symlink_metadata().ok().map(|metadata| metadata.uid());
     let trusted = [Some(0), Some(rustix::process::geteuid().as_raw()), owner(".")];
     trusted.contains(&owner(FILE_NAME)).then_some(()).ok_or_else(|| {
         Refusal(format!(

@@ -40,10 +40,12 @@ impl FixedPort {
             let (key, value) = (key.trim(), value.trim());
             let is_repeated = match key {
                 "bind-addr" => {
-                    parse_listen_address(value).map(|it| bind_addr.replace(it).is_some())
+                    parse_listen_address(value).map(|address| bind_addr.replace(address).is_some())
                 }
-                "endpoint" => parse_endpoint(value).map(|it| id.replace(it).is_some()),
-                "proxy-protocol" => flag(value).map(|it| proxy_protocol.replace(it).is_some()),
+                "endpoint" => parse_endpoint(value).map(|endpoint| id.replace(endpoint).is_some()),
+                "proxy-protocol" => {
+                    flag(value).map(|is_on| proxy_protocol.replace(is_on).is_some())
+                }
                 _ => return Err(unknown_key_error(key, KEYS.into_iter())),
             };
             if is_repeated.map_err(|why| format!("{key}: {why}"))? {
@@ -70,7 +72,7 @@ impl Server {
     pub(super) fn check_fixed_ports(&self, errors: &mut ConfigErrors) {
         check_ports("proxy.tcp", &self.fixed_ports, self.tcp_addresses(), errors);
         check_ports("proxy.udp", &self.udp_ports, self.udp_addresses(), errors);
-        if let Some(port) = self.udp_ports.iter().find(|it| it.proxy_protocol) {
+        if let Some(port) = self.udp_ports.iter().find(|port| port.proxy_protocol) {
             errors.add(format!("proxy.udp: {}: proxy-protocol applies only to TCP", port.text));
         }
     }
@@ -88,7 +90,7 @@ impl Server {
     }
 
     pub(super) fn udp_addresses(&self) -> Vec<(SocketAddr, &'static str)> {
-        let dns = self.acme.as_ref().and_then(|it| Some((it.dns_address?, DNS_KEY)));
+        let dns = self.acme.as_ref().and_then(|acme| Some((acme.dns_address?, DNS_KEY)));
         [(self.gossip, "gossip.bind-addr")].into_iter().chain(dns).collect()
     }
 
@@ -97,7 +99,8 @@ impl Server {
         let tcp = self.fixed_ports.iter().map(|port| ("proxy.tcp", port));
         let all = tcp.chain(self.udp_ports.iter().map(|port| ("proxy.udp", port)));
         let rules = self.node.endpoints.rules();
-        let closed = all.filter(move |(_, it)| rules.closes_ports(&it.endpoint, &self.node.tokens));
+        let closed =
+            all.filter(move |(_, port)| rules.closes_ports(&port.endpoint, &self.node.tokens));
         closed.map(|(key, FixedPort { address, endpoint, .. })| {
             format!(
                 "{key}: {address} rejects all connections, because it cannot check tokens, \
@@ -160,7 +163,8 @@ mod tests {
     #[test]
     fn ports_can_share_a_number_on_different_addresses() {
         let ports = load("bind-addr=127.0.0.1:22,endpoint=A; endpoint=b, bind-addr=[::1]:22");
-        let ports = ports.unwrap().into_iter().map(|it| format!("{} {}", it.address, it.endpoint));
+        let ports =
+            ports.unwrap().into_iter().map(|port| format!("{} {}", port.address, port.endpoint));
         assert_eq!(ports.collect::<Vec<_>>(), ["127.0.0.1:22 a", "[::1]:22 b"]);
     }
 

@@ -92,7 +92,7 @@ impl Server {
             return;
         }
         self.login = self.raw_login.load_provider(errors).map(Arc::new);
-        self.options.login = self.login.as_ref().map(|it| Arc::new(it.initial_settings()));
+        self.options.login = self.login.as_ref().map(|login| Arc::new(login.initial_settings()));
         if self.login.is_some() && self.public_url().is_none() && !errors.mentions("public-url") {
             errors.add(
                 "login.issuer: the callback URL is derived from proxy.public-url, which is \
@@ -155,7 +155,7 @@ impl RawSettings {
         let issuer = parse_issuer(issuer, protocol).map_err(|why| format!("login.issuer: {why}"));
         let id = client_id.clone();
         let secret_file =
-            Reloadable::from_file(secret_file.clone(), move |it| secrets::load(it, &id))
+            Reloadable::from_file(secret_file.clone(), move |path| secrets::load(path, &id))
                 .map_err(|why| format!("login.client-secret-file: {why}"));
         let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
         if tls.root_cas.is_some() {

@@ -55,8 +55,11 @@ impl LoginDigests {
 impl Source {
     /// Reduces a key's value to a form that does not depend on its spelling.
     fn for_key(key: &Key<Server>, layers: &Layers) -> Self {
-        let texts =
-            layers.assignments.get(key.name).map(|it| it.values.as_slice()).unwrap_or_default();
+        let texts = layers
+            .assignments
+            .get(key.name)
+            .map(|assignment| assignment.values.as_slice())
+            .unwrap_or_default();
         // An empty value clears the values before it.
         let given = texts.rsplit(String::is_empty).next().unwrap_or_default().join(",");
         let text = if given.is_empty() { key.default } else { given.as_str() };
@@ -68,7 +71,9 @@ impl Source {
             }
             "FILE" => return Self::File(text.into()),
             "true|false" => json!(flag(text).ok()),
-            "DURATION" => json!(parse_long_duration(text).ok().map(|it| it.as_secs_f64())),
+            "DURATION" => {
+                json!(parse_long_duration(text).ok().map(|duration| duration.as_secs_f64()))
+            }
             keywords if keywords.contains('|') => json!(clean(text).to_ascii_lowercase()),
             _ => json!(clean(text)),
         })

@@ -34,7 +34,9 @@ impl Server {
             ));
         }
         // An entry in both lists is a proxy that deliberately works on both layers.
-        let overlaps = |one: &IpNet| trusted.iter().any(|it| it.contains(one) || one.contains(it));
+        let overlaps = |one: &IpNet| {
+            trusted.iter().any(|network| network.contains(one) || one.contains(network))
+        };
         let network = layer4.iter().find(|one| !trusted.contains(one) && overlaps(one))?;
         Some(format!(
             "proxy.trusted-proxies overlaps {network} in proxy.layer4-proxies, so that load \

@@ -30,14 +30,17 @@ pub(super) fn append(ports: &mut Option<PortRange>, text: &str) -> Result<(), St
 
 /// Parses `25565`, `20000-29999`, `:20000-29999` or `10.0.0.1:20000-29999`.
 fn parse_item(text: &str) -> Result<(Option<IpAddr>, RangeInclusive<u16>), String> {
-    let (host, numbers) = text.rsplit_once(':').map_or((None, text), |(host, it)| (Some(host), it));
+    let (host, numbers) =
+        text.rsplit_once(':').map_or((None, text), |(host, numbers)| (Some(host), numbers));
     let (first, last) = numbers.split_once('-').unwrap_or((numbers, numbers));
-    let [first, last] = [first, last].map(|it| it.trim().parse::<u16>().ok().filter(|it| *it > 0));
-    let numbers = first.zip(last).map(|(first, last)| first..=last).filter(|it| !it.is_empty());
+    let [first, last] =
+        [first, last].map(|text| text.trim().parse::<u16>().ok().filter(|number| *number > 0));
+    let numbers =
+        first.zip(last).map(|(first, last)| first..=last).filter(|range| !range.is_empty());
     let wrong =
         || format!("expected a port or a range, such as 25565 or 20000-29999, not {text:?}");
     // Firewalls write a range as `FIRST:LAST`, and a resolver would take the number for an address.
-    let is_number = host.is_some_and(|it| it.parse::<u32>().is_ok());
+    let is_number = host.is_some_and(|host| host.parse::<u32>().is_ok());
     let numbers = numbers.filter(|_| !is_number).ok_or_else(wrong)?;
     let address = host
         .map(|host| parse_listen_address(&format!("{host}:{}", numbers.start())))
@@ -48,8 +51,8 @@ fn parse_item(text: &str) -> Result<(Option<IpAddr>, RangeInclusive<u16>), Strin
 impl Server {
     /// Removes the node's other ports from the public ports. A tenant's clients would reach those.
     pub(super) fn skip_own_ports(&mut self, errors: &mut ConfigErrors) {
-        let tcp = self.fixed_ports.iter().map(|it| (it.address, "proxy.tcp"));
-        let udp = self.udp_ports.iter().map(|it| (it.address, "proxy.udp"));
+        let tcp = self.fixed_ports.iter().map(|port| (port.address, "proxy.tcp"));
+        let udp = self.udp_ports.iter().map(|port| (port.address, "proxy.udp"));
         let own = self.tcp_addresses().into_iter().chain(self.udp_addresses());
         let Some(PortRange { numbers, .. }) = &mut self.options.public_ports else { return };
         for (address, key) in own.chain(tcp).chain(udp) {
@@ -64,13 +67,14 @@ impl Server {
     pub(crate) fn public_port_warnings(&self) -> Vec<String> {
         let Some(ports) = &self.options.public_ports else { return Vec::new() };
         let pool = ports.pool();
-        let overlap = ephemeral_ports().filter(|range| pool.iter().any(|it| range.contains(it)));
-        let overlap = overlap.map(|it| {
+        let overlap =
+            ephemeral_ports().filter(|range| pool.iter().any(|port| range.contains(port)));
+        let overlap = overlap.map(|range| {
             format!(
                 "proxy.ports overlaps the system's ephemeral ports {}-{}, so an outgoing \
                  connection can occupy a public port; choose a range such as 20000-29999",
-                it.start(),
-                it.end()
+                range.start(),
+                range.end()
             )
         });
         let is_behind = self.proxy.ip().is_loopback() && !self.node.trusted_proxies.is_empty();

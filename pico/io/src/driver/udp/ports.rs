@@ -124,8 +124,8 @@ impl<P: Platform> Udp<P> {
             let mut slots = [(); RECEIVE_BATCH_SIZE]
                 .map(|()| IoSliceMut::new(slots.next().unwrap_or_default()));
             let cx = &mut Context::from_waker(&port.waker);
-            let read = &mut |it: socket2::SockRef<'_>| {
-                port.state.recv((&*it).into(), &mut slots, &mut metas)
+            let read = &mut |socket: socket2::SockRef<'_>| {
+                port.state.recv((&*socket).into(), &mut slots, &mut metas)
             };
             let count = match port.socket.poll_read_with(cx, read) {
                 Poll::Ready(Ok(count)) => count,
@@ -184,7 +184,9 @@ impl<P: Platform> Port<P> {
         let src_ip = key.local_ip.filter(|_| self.address.ip().is_unspecified());
         let reply =
             Transmit { destination: key.peer, ecn: None, contents, segment_size: None, src_ip };
-        self.socket.socket().is_some_and(|it| self.state.try_send((&*it).into(), &reply).is_ok())
+        self.socket
+            .socket()
+            .is_some_and(|socket| self.state.try_send((&*socket).into(), &reply).is_ok())
     }
 }
 
@@ -201,8 +203,8 @@ impl<P: Platform> stream::Socket for Flow<'_, P> {
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         let Ports { open, flows, .. } = &mut self.udp.ports;
-        let send = |key: &FlowKey, it: &[u8]| {
-            open.get(&key.socket_index).is_some_and(|port| port.send(key, it))
+        let send = |key: &FlowKey, datagram: &[u8]| {
+            open.get(&key.socket_index).is_some_and(|port| port.send(key, datagram))
         };
         if let Some(flows) = flows {
             let dropped_before = flows.drops.get(DropReason::ReplyLimit);

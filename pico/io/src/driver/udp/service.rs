@@ -159,7 +159,7 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
 fn service_error(error: &io::Error) -> Option<Fault> {
     let fault = classify_error(error);
     let is_closed = matches!(fault, Fault::Refused | Fault::Reset);
-    is_closed.then_some(Fault::Refused).or(Some(fault).filter(|it| *it == Fault::Unreachable))
+    is_closed.then_some(Fault::Refused).or(Some(fault).filter(|fault| *fault == Fault::Unreachable))
 }
 
 /// How long a service that has replied before may be silent until "host unreachable" ends its flow.

@@ -28,8 +28,10 @@ impl Export {
         let mut text = format!("{}\n-----BEGIN PRIVATE KEY-----\n", chain.trim_end());
         text.extend(key.chunks(48).map(|line| BASE64.encode(line) + "\n"));
         text += "-----END PRIVATE KEY-----\n";
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || it == '.' || it == '-';
-        self.pending.insert(name.replace(|it| !is_plain(it), "_") + ".pem", text);
+        let is_plain = |character: char| {
+            character.is_ascii_alphanumeric() || character == '.' || character == '-'
+        };
+        self.pending.insert(name.replace(|character| !is_plain(character), "_") + ".pem", text);
     }
 
     /// Writes the queued files, and keeps those that fail for the next call.

@@ -182,7 +182,8 @@ fn listener_entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
         let mut users_file = None;
         if let Some(Authentication::Basic(users)) =
             options.rule.as_mut().map(|rule| &mut rule.authentication)
-            && let Some((file, _)) = agent.users.iter().find(|(_, it)| is_same_list(it, users))
+            && let Some((file, _)) =
+                agent.users.iter().find(|(_, loaded)| is_same_list(loaded, users))
         {
             (*users, users_file) = (Users::default(), Some(file.clone()));
         }
@@ -207,9 +208,13 @@ fn keys_requiring_restart<'a>(startup: &[Setting], new: &'a [Setting]) -> Vec<&'
             key.strip_prefix("service.").is_some_and(|name| AGENT_KEYS.is_listener_key(name));
         !(is_default || key.starts_with("listeners[") || key == TOKEN_KEY || key == TOKEN_FILE_KEY)
     };
-    let before: BTreeMap<_, _> = startup.iter().map(|it| (&it.key, &it.value)).collect();
-    let changed = new.iter().filter(is_fixed).filter(|it| before.get(&it.key) != Some(&&it.value));
-    changed.map(|it| it.key.as_str()).collect()
+    let before: BTreeMap<_, _> =
+        startup.iter().map(|setting| (&setting.key, &setting.value)).collect();
+    let changed = new
+        .iter()
+        .filter(is_fixed)
+        .filter(|setting| before.get(&setting.key) != Some(&&setting.value));
+    changed.map(|setting| setting.key.as_str()).collect()
 }
 
 const TOKEN_KEY: &str = "connect.token";

@@ -36,7 +36,8 @@ impl Profiles {
         let mut translate = |transport: &mut Transport| {
             let Transport::Profile(number) = *transport else { return };
             let profile = usize::try_from(number).ok().and_then(|at| profiles.get(at));
-            if let Some((profile, key)) = profile.and_then(|it| Some((it, key(it)?))) {
+            if let Some((profile, key)) = profile.and_then(|profile| Some((profile, key(profile)?)))
+            {
                 let add = || self.transports.add_profile(profile.clone());
                 *transport = *self.known.entry(key).or_insert_with(add);
             }

@@ -181,7 +181,7 @@ mod tests {
     }
 
     fn accepts(cas: &[&Holder], lists: &[&Vec<u8>], chain: &[&Holder]) -> bool {
-        let ders = |all: &[&Holder]| all.iter().map(|it| it.0.clone()).collect::<Vec<_>>();
+        let ders = |all: &[&Holder]| all.iter().map(|holder| holder.0.clone()).collect::<Vec<_>>();
         let (mut roots, mut crls) = (RootCertStore::empty(), Crls::default());
         roots.add_parsable_certificates(ders(cas));
         for list in lists {

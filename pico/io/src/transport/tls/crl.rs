@@ -42,7 +42,8 @@ impl Crls {
     /// Returns whether a list has the certificate's issuer name and serial number. If none has,
     /// the certificate is not revoked.
     pub(super) fn lists_serial(&self, certificate: &CertificateDer<'_>) -> bool {
-        EndEntityCert::try_from(certificate).is_ok_and(|it| self.crls_listing(&it).next().is_some())
+        EndEntityCert::try_from(certificate)
+            .is_ok_and(|parsed| self.crls_listing(&parsed).next().is_some())
     }
 
     /// Returns whether the CA with the key `issuer` has revoked a certificate that it issued.
@@ -105,8 +106,9 @@ impl SignedData {
     fn is_signed_by(&self, key: &SubjectPublicKeyInfoDer<'_>) -> bool {
         let Ok(key) = RawPublicKeyEntity::try_from(key) else { return false };
         let all = provider().signature_verification_algorithms.all.iter();
-        all.filter(|algorithm| *algorithm.signature_alg_id() == *self.algorithm)
-            .any(|it| key.verify_signature(*it, &self.message, &self.signature).is_ok())
+        all.filter(|algorithm| *algorithm.signature_alg_id() == *self.algorithm).any(|algorithm| {
+            key.verify_signature(*algorithm, &self.message, &self.signature).is_ok()
+        })
     }
 }
 

@@ -50,7 +50,9 @@ fn provider() -> Arc<CryptoProvider> {
         ..aws_lc_rs::default_provider()
     };
     // Like browsers, prefer AES-128, which has 10 rounds instead of 14.
-    provider.cipher_suites.sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider
+        .cipher_suites
+        .sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     Arc::new(provider)
 }
 

@@ -144,11 +144,11 @@ fn a_rejected_certificate_is_explained() {
         (ca.version_1(), "version 1"),
         (ca.critical(), "critical extension"),
         (ca.edited(|fields| fields[2] = sha1), "SHA-1"),
-        (ca.issue(|it| it.not_after = date_time_ymd(2001, 2, 3)), "expired at 2001-02-03"),
-        (ca.issue(|it| it.not_before = date_time_ymd(3001, 2, 3)), "before 3001-02-03"),
-        (ca.issue(|it| it.subject_alt_names.clear()), "subjectAltName"),
-        (ca.issue(|it| it.extended_key_usages.push(client_only)), "extended key usage"),
-        (ca.issue(|it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), "CA:TRUE"),
+        (ca.issue(|params| params.not_after = date_time_ymd(2001, 2, 3)), "expired at 2001-02-03"),
+        (ca.issue(|params| params.not_before = date_time_ymd(3001, 2, 3)), "before 3001-02-03"),
+        (ca.issue(|params| params.subject_alt_names.clear()), "subjectAltName"),
+        (ca.issue(|params| params.extended_key_usages.push(client_only)), "extended key usage"),
+        (ca.issue(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), "CA:TRUE"),
         (Ca::new().issue(|_| {}), "same name"),
     ] {
         let [why, _] = handshake((ca.verifier(), provider()), certified, &TLS13).unwrap_err();

@@ -109,7 +109,7 @@ impl ServerCertVerifier for Verifier {
         // In TLS 1.2, an ECDSA scheme does not determine the curve.
         if algorithms
             .iter()
-            .any(|it| key.verify_signature(*it, message, signed.signature()).is_ok())
+            .any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok())
         {
             Ok(HandshakeSignatureValid::assertion())
         } else {

@@ -184,7 +184,7 @@ impl Exchange {
         head: &mut RequestHead,
     ) -> Result<(), Interruption> {
         let (admission, known) =
-            (&client.admission, self.cached_token.as_ref().map(|it| it.token()));
+            (&client.admission, self.cached_token.as_ref().map(|cached| cached.token()));
         let credentials = if let Some(method) = self.request.connect_method {
             admission.tcp_credentials(rule, endpoint, head, known, method)?
         } else {
@@ -370,9 +370,9 @@ impl Exchange {
             (Some(SuspendedRequest::Registration(agent)), Decision::Token(_, access)) => {
                 let access = match access {
                     // A suspension has a response of its own, after which the agent retries.
-                    Ok(it) if it.is_suspended() => {
+                    Ok(access) if access.is_suspended() => {
                         self.request.token = None;
-                        it.clone().check_not_expired(client.clock.now())
+                        access.clone().check_not_expired(client.clock.now())
                     }
                     _ => self.on_verified(client, access.clone().map_err(TokenError::reason)),
                 };

@@ -161,7 +161,7 @@ impl Exchange {
     /// always sent.
     fn send_reply(&mut self, client: &mut Client, reply: &Reply) {
         let is_get =
-            self.request.call.as_ref().is_some_and(|it| it.record.method == Some(Method::GET));
+            self.request.call.as_ref().is_some_and(|call| call.record.method == Some(Method::GET));
         if is_get && reply.1.len() > SMALL_RESPONSE_BYTES && !self.reserve_large_response(client) {
             return self.refuse(client, Reason::Overloaded);
         }

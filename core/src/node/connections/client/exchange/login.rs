@@ -77,12 +77,14 @@ impl Exchange {
         visit: &mut Option<LoginRoute>,
     ) -> Result<(), Interruption> {
         let Some(LoginRoute::Service(visitor)) =
-            visit.take_if(|it| matches!(it, LoginRoute::Service(_)))
+            visit.take_if(|route| matches!(route, LoginRoute::Service(_)))
         else {
             return Ok(());
         };
-        let session =
-            visitor.site.clone().zip(visitor.session.as_ref().map(|it| Arc::clone(&it.1)));
+        let session = visitor
+            .site
+            .clone()
+            .zip(visitor.session.as_ref().map(|session| Arc::clone(&session.1)));
         self.request.login =
             Some(Box::new(Login { visitor: *visitor, expires: None, is_required_by_rule: false }));
         let Some(session) = session else { return Ok(()) };
@@ -95,8 +97,10 @@ impl Exchange {
     /// Records that the request's session lasts until `expires`, or is invalid.
     pub(super) fn on_session_checked(&mut self, client: &Client, expires: Option<Instant>) {
         self.request.login.iter_mut().for_each(|login| login.expires = expires);
-        let user =
-            self.session().filter(|_| client.config.log_requests).map(|it| it.user.name().into());
+        let user = self
+            .session()
+            .filter(|_| client.config.log_requests)
+            .map(|session| session.user.name().into());
         self.request.call.iter_mut().for_each(|call| call.record.subject.clone_from(&user));
     }
 
@@ -217,7 +221,7 @@ impl Exchange {
         };
         call.cancel(Reason::Canceled, &mut client.call_actions);
         // The login compares hashes, and has GitHub's groups in lowercase.
-        if session.as_ref().is_some_and(|it| it.user.github_login.is_some()) {
+        if session.as_ref().is_some_and(|session| session.user.github_login.is_some()) {
             groups = groups.iter().map(|group| group.to_ascii_lowercase()).collect();
         }
         let entries = groups.iter().map(|group| format!("group:{group}"));

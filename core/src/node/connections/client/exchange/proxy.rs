@@ -31,7 +31,7 @@ impl Exchange {
         let (Some(call), Ok(endpoint)) = (call, endpoint) else { return };
         let access = token.as_ref().and_then(|token| token.access());
         if let Some(subject) =
-            access.map(Access::name).filter(|it| !it.is_empty() && client.config.log_requests)
+            access.map(Access::name).filter(|name| !name.is_empty() && client.config.log_requests)
         {
             call.record.subject = Some(subject.into());
         }

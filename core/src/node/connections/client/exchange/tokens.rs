@@ -64,7 +64,8 @@ impl Exchange {
         endpoint: &EndpointId,
     ) -> Result<(), Interruption> {
         if let Some(mut known) = self.cached_token.take().filter(|known| known.key == at)
-            && let Some(access) = known.access().filter(|it| !it.is_past_leeway(client.clock.now()))
+            && let Some(access) =
+                known.access().filter(|access| !access.is_past_leeway(client.clock.now()))
             && (known.endpoint == *endpoint
                 || access.knows_all_endpoints() && access.covers_endpoint(endpoint))
         {
@@ -170,7 +171,9 @@ impl Exchange {
     ) {
         self.abort_if_session_revoked(client, revocation);
         self.cached_token = None;
-        let Some(presented) = self.request.token.as_mut().filter(|it| it.access.is_some()) else {
+        let Some(presented) =
+            self.request.token.as_mut().filter(|presented| presented.access.is_some())
+        else {
             return;
         };
         // The next request may be for another endpoint, so it needs a new result in any case.

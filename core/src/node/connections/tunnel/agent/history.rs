@@ -10,7 +10,7 @@ impl AgentConnection {
     /// Reports a change, unless the tunnel is a shortcut.
     pub(super) fn report_change(&mut self, change: TunnelChange) {
         if let Some(registration) =
-            self.registration.as_ref().filter(|it| it.bypassed_node.is_none())
+            self.registration.as_ref().filter(|registration| registration.bypassed_node.is_none())
         {
             self.actions.push_back(Report::Tunnel(registration.key.id.clone(), change).into());
         }

@@ -28,8 +28,12 @@ impl AgentConnection {
         {
             let subject = access.as_ref().map_or_else(|_| String::new(), |one| one.name().into());
             // A suspension has a response of its own, after which the agent retries.
-            let check = |it: Access| {
-                if it.is_suspended() { Ok(it) } else { it.check_endpoint_allowed(&admitted.key.id) }
+            let check = |access: Access| {
+                if access.is_suspended() {
+                    Ok(access)
+                } else {
+                    access.check_endpoint_allowed(&admitted.key.id)
+                }
             };
             match access.and_then(|access| check(access.check_not_expired(now)?)) {
                 Ok(access) => {

@@ -79,7 +79,7 @@ impl AgentConnection {
                 reply,
             );
         }
-        let is_suspended = admitted.token.as_ref().is_some_and(|(_, it)| it.is_suspended());
+        let is_suspended = admitted.token.as_ref().is_some_and(|(_, access)| access.is_suspended());
         if is_suspended || registry.is_endpoint_suspended(&admitted.key.id) {
             let why = (Reason::Forbidden, Cause::TenantSuspended);
             return self.refuse_temporarily(now, &admitted, why, suspended_response());
@@ -96,7 +96,7 @@ impl AgentConnection {
         let limits = registry.tunnel_limits(plain_name_user.unwrap_or_else(|| id.tenant_name()));
         let plain_name_user = plain_name_user.map(Arc::<str>::from);
         let is_counted = limits.is_some() || plain_name_user.is_some();
-        if admitted.shortcut.is_some() && limits.is_some_and(|it| it.tunnels.is_some()) {
+        if admitted.shortcut.is_some() && limits.is_some_and(|limits| limits.tunnels.is_some()) {
             // The shortcut could take the tunnel that one of the tenant's agents needs.
             let reply = local_response::error_response(Reason::QuotaExceeded, "");
             let why = (Reason::QuotaExceeded, Cause::QuotaExceeded);
@@ -139,7 +139,10 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: AdmittedRegistration) {
-        if admitted.shortcut.is_some_and(|it| it.entry_node != self.admission.config.instance_id) {
+        if admitted
+            .shortcut
+            .is_some_and(|shortcut| shortcut.entry_node != self.admission.config.instance_id)
+        {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
         let AdmittedRegistration { key, response, token, shortcut, origin } = admitted;
@@ -231,7 +234,7 @@ impl AgentConnection {
         reply: local_response::Reply,
     ) {
         let (token, subject) =
-            admitted.token.as_ref().map(|(it, access)| (it, access.name())).unzip();
+            admitted.token.as_ref().map(|(token, access)| (token, access.name())).unzip();
         self.actions.extend(admitted.refusal_report_with_cause(token, reason, Some(cause)));
         let (endpoint, subject) = (admitted.key.id.to_string(), subject.unwrap_or("").into());
         let event =

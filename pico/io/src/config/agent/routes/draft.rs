@@ -41,7 +41,7 @@ impl UnvalidatedRoute {
                 // Unlike a header rule, the text of a route is not treated as a secret.
                 _ if ["request-header", "response-header"]
                     .iter()
-                    .any(|it| option.starts_with(it)) =>
+                    .any(|prefix| option.starts_with(prefix)) =>
                 {
                     return Err(HEADERS_NEED_MAPPING.into());
                 }
