@@ -1562,8 +1562,8 @@
   killed-by: { simulator: run --scenario stored-revocations }
 - name: pull-cursor-skips-a-change
   file: core/src/cluster/records/pulls.rs
-  find: (page.up_to_sequence, !page.last)
-  replace: (page.up_to_sequence + 1, !page.last)
+  find: self.cursor = page.up_to_sequence;
+  replace: self.cursor = page.up_to_sequence + 1;
   killed-by: { tests: [simulator::history] }
 - name: last-batch-of-records-is-not-stored
   file: core/src/cluster/records/machine.rs

@@ -218,7 +218,8 @@
 //! }
 //!
 //! let start = Instant::ZERO;
-//! let (line, outbox) = (Vec::new(), Outbox::new());
+//! let line = Vec::new();
+//! let outbox = Outbox::new();
 //! let mut echo = Echo { line, outbox, deadline: Some(start + IDLE), action: None };
 //! let mut socket = Socket { incoming: Some(b"hello\nwor"), written: Vec::new(), closed: false };
 //! let deadline = drive(&mut echo, start, &mut socket).unwrap();

@@ -63,7 +63,8 @@ mod system {
     impl Signals {
         /// Installs the console control handlers.
         pub(crate) fn new() -> io::Result<Self> {
-            let (interrupt, terminate) = (ctrl_c()?, ctrl_break()?);
+            let interrupt = ctrl_c()?;
+            let terminate = ctrl_break()?;
             Ok(Self { interrupt, terminate, close: ctrl_close()?, shutdown: ctrl_shutdown()? })
         }
     }

@@ -80,7 +80,8 @@ impl AdminPort {
         }
         for (id, worker) in (0..).map(WorkerId).zip(&mut self.workers) {
             if !worker.status.finished && !core::mem::replace(&mut worker.is_status_pending, true) {
-                let (to, message) = (Address::Worker(id), Message::StatusRequest);
+                let to = Address::Worker(id);
+                let message = Message::StatusRequest;
                 self.io.actions.push_back(Action::Letter { to, letter: message });
             }
         }

@@ -234,7 +234,8 @@ impl DnsCache {
             return None;
         }
         if now.since(name.last_used) >= UNUSED_AFTER {
-            (name.lookup, name.stale) = (LookupState::OnDemand, true);
+            name.lookup = LookupState::OnDemand;
+            name.stale = true;
             return None;
         }
         Some(self.start_lookup(now, id))
@@ -312,7 +313,8 @@ impl DnsCache {
     }
 
     fn start_lookup(&mut self, now: Instant, id: NameId) -> Action<Message> {
-        let (ask, timeout) = (QueryId(self.lookup_count), self.lookup_timeout);
+        let ask = QueryId(self.lookup_count);
+        let timeout = self.lookup_timeout;
         self.lookup_count += 1;
         self.lookups.insert(ask, id);
         let name = self.entry_mut(id);
@@ -367,8 +369,8 @@ impl CacheEntry {
         mut addresses: Vec<SocketAddr>,
     ) -> LookupOutcome {
         addresses.truncate(ADDRESSES_MAX);
-        (self.lookup, self.last_lookup_failed) =
-            (LookupState::Scheduled(now + REFRESH_INTERVAL), false);
+        self.lookup = LookupState::Scheduled(now + REFRESH_INTERVAL);
+        self.last_lookup_failed = false;
         let removed: Vec<_> =
             self.addresses.iter().copied().filter(|old| !addresses.contains(old)).collect();
         // Ignore a new order, which would make an attempt in progress skip addresses. A long list
@@ -382,7 +384,8 @@ impl CacheEntry {
 
     /// Ends the wait for a lookup.
     fn resume_waiters(&mut self, id: NameId, result: ResolveResult) -> LookupOutcome {
-        (self.stale, self.use_stale_at) = (result.is_err(), None);
+        self.stale = result.is_err();
+        self.use_stale_at = None;
         let waiters = core::mem::take(&mut self.waiters);
         LookupOutcome { name: id, waiters, result, removed_addresses: Vec::new(), new_outage: None }
     }

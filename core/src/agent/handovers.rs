@@ -40,7 +40,8 @@ impl Handovers {
         listeners: &Listeners,
         tunnels: &Tunnels,
     ) -> Vec<ListenerKey> {
-        let (now, mut due) = (io.now(), Vec::new());
+        let now = io.now();
+        let mut due = Vec::new();
         let is_due = |successor, handover: &mut Handover| {
             let Some(successor) = listeners.key_of(successor) else { return true };
             if tunnels.is_online(successor) {

@@ -117,7 +117,8 @@ impl HeaderRule {
     /// Parses `NAME: VALUE`, or `NAME:` for a rule that removes the header.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (name, value) = text.split_once(':').unwrap_or_default();
-        let (name, value) = (name.trim_matches(' '), value.trim_matches([' ', '\t']));
+        let name = name.trim_matches(' ');
+        let value = value.trim_matches([' ', '\t']);
         if !valid_name(name.as_bytes()) {
             return Err("expected a header as 'NAME: VALUE', or 'NAME:' to remove it".into());
         }

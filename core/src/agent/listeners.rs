@@ -146,7 +146,8 @@ impl Listeners {
         let new = Listener::new(backend, options.clone());
         let is_compatible = old.can_update_to(&new);
         if is_compatible {
-            let (public_url, routes) = (old.public_url.take(), core::mem::take(&mut old.routes));
+            let public_url = old.public_url.take();
+            let routes = core::mem::take(&mut old.routes);
             *old = Listener { routes, public_url, ..new };
         }
         is_compatible
@@ -292,7 +293,8 @@ impl Listeners {
     pub(super) fn set_unreachable(&mut self, io: &mut Io, key: BackendKey, fault: Fault) {
         let backend = self.backend_mut(key);
         if !core::mem::replace(&mut backend.unreachable, true) {
-            let (endpoint, service) = (backend.endpoint.to_string(), backend.name.clone());
+            let endpoint = backend.endpoint.to_string();
+            let service = backend.name.clone();
             io.log(LogEvent::ServiceUnreachable { endpoint, service, fault });
         }
     }
@@ -302,7 +304,8 @@ impl Listeners {
         let backend = self.backend(key);
         let has_address = backend.in_process_transport.is_none() && !backend.is_unix();
         let service = if has_address { &backend.authority } else { &backend.name };
-        let (endpoint, service) = (backend.endpoint.to_string(), service.clone());
+        let endpoint = backend.endpoint.to_string();
+        let service = service.clone();
         io.log(LogEvent::BadResponse { endpoint, service, defect });
     }
 

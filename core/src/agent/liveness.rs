@@ -44,7 +44,8 @@ impl Liveness {
     pub(super) fn on_received(&mut self, now: Instant, tunnel: &Tunnel) {
         let calls = tunnel.rpc().calls_accepted();
         if calls != self.calls_at_last_receive && tunnel.rpc().has_default_heartbeat() {
-            (self.calls_at_last_receive, self.extra_pings_remaining) = (calls, EXTRA_PINGS);
+            self.calls_at_last_receive = calls;
+            self.extra_pings_remaining = EXTRA_PINGS;
         }
         if matches!(self.timer, Some((_, TimeoutAction::Report(Change::StalledOnNewNetwork))))
             && tunnel.rpc().awaits_pong()
@@ -87,7 +88,8 @@ impl Liveness {
                 self.timer = Some((PauseDetector::FOR_RESPONSES.extended_deadline(now), step));
             }
             Some((_, TimeoutAction::Report(change))) => {
-                (self.is_stalled, self.pending_change) = (true, Some(change));
+                self.is_stalled = true;
+                self.pending_change = Some(change);
             }
             None => {}
         }

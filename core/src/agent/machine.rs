@@ -148,7 +148,7 @@ impl AgentMachine {
             }
             Message::StatusRequest => self.report_status(false),
             Message::CaptureAck => {
-                self.calls.recorder.iter_mut().for_each(|recorder| recorder.on_batch_ack())
+                self.calls.recorder.iter_mut().for_each(|recorder| recorder.on_batch_ack());
             }
             Message::Replay(request) => {
                 self.with_call_context(|services, cx| replay::start(services, cx, *request));

@@ -42,7 +42,8 @@ impl PathRoutes {
         (listener, endpoint): (ListenerKey, &EndpointId),
         wanted: &[RouteOptions],
     ) -> Vec<BackendKey> {
-        let (mut old, mut added) = (mem::take(&mut self.routes), Vec::new());
+        let mut old = mem::take(&mut self.routes);
+        let mut added = Vec::new();
         for RouteOptions { prefix, strip_prefix, backend: options } in wanted {
             let same = old.iter().position(|route| route.prefix == *prefix);
             let same = same.map(|at| old.swap_remove(at).backend);
@@ -55,7 +56,8 @@ impl PathRoutes {
                 Backend::open(io, key, endpoint, options, options.name())
             });
             backend.diagnostics.role = ServiceRole::Route;
-            let (prefix, strip_prefix) = (prefix.clone(), *strip_prefix);
+            let prefix = prefix.clone();
+            let strip_prefix = *strip_prefix;
             self.routes.push(PathRoute { prefix, strip_prefix, backend });
         }
         self.routes.sort_by_key(|route| Reverse(route.prefix.segments()));

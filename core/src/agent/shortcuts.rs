@@ -170,10 +170,8 @@ impl Shortcuts {
                 self.drain(io, tunnels, conn, Reason::Closed);
             }
         } else if may_add && known.is_none() {
-            let (header, stage) = (
-                ShortcutHeader { entry_node, owning_node, allows_splice: false },
-                Stage::Resolving,
-            );
+            let header = ShortcutHeader { entry_node, owning_node, allows_splice: false };
+            let stage = Stage::Resolving;
             self.all.push(Shortcut {
                 offering_tunnel: tunnel,
                 header,
@@ -204,7 +202,8 @@ impl Shortcuts {
 
     /// Closes shortcuts that are no longer useful, and dials the next queued shortcut.
     fn reconcile(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
-        let (now, mut useless) = (io.now(), Vec::new());
+        let now = io.now();
+        let mut useless = Vec::new();
         let mut dialing = self.all.iter().any(|one| matches!(one.stage, Stage::Connecting(_)));
         self.all.retain_mut(|one| {
             let needed = tunnels.current_registration(one.offering_tunnel).is_some();
@@ -285,7 +284,8 @@ impl Shortcut {
                 .get(conn)
                 .is_some_and(|one| one.node_instance == Some(self.header.entry_node));
             let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
-            let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node_name(conn));
+            let endpoint = tunnels.endpoint(at);
+            let node = tunnels.uplinks.node_name(conn);
             let shortcut =
                 self.reported_open.insert(event::Shortcut { endpoint, node, kind }).clone();
             io.events.push(Event::ShortcutOpened { shortcut });

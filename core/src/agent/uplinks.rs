@@ -260,7 +260,8 @@ impl Uplinks {
         if let Some(BearerToken(token)) = &self.token {
             more.push_front(b"Authorization", format!("Bearer {token}").as_bytes());
         }
-        let (now, limits) = (io.now(), Arc::clone(&io.limits));
+        let now = io.now();
+        let limits = Arc::clone(&io.limits);
         let handshake =
             ClientHandshake::new(now, &mut io.rng, &self.authority, &target, &more, limits);
         uplink.deadline = Some(now + io.limits.handshake_timeout);

@@ -368,7 +368,7 @@ struct Row {
 
 /// The table of all reasons, in the order of their RPC codes.
 #[rustfmt::skip]
-#[expect(clippy::enum_glob_use, clippy::wildcard_imports, reason = "keeps the rows short")]
+#[allow(clippy::enum_glob_use, clippy::wildcard_imports, reason = "keeps the rows short")]
 const fn row(reason: Reason) -> Row {
     use {Ending::*, Reason::*, Retry::*, cause::*};
     let (code, status, close, rpc, retry, cause, endings): (_, _, _, _, _, _, &[_]) = match reason {

@@ -104,8 +104,9 @@ mod tests {
     fn stream_map_matches_a_btree_map_with_at_most_four_slots_per_stream() {
         for seed in 0..40 {
             let mut rng = Seed::from_u64(seed).into_rng();
-            let (mut map, mut model, mut next) =
-                (StreamMap::default(), BTreeMap::new(), [1_u64, 2]);
+            let mut map = StreamMap::default();
+            let mut model = BTreeMap::new();
+            let mut next = [1_u64, 2];
             for step in 0..1_000 {
                 let next = &mut next[usize::from(rng.below(20) < seed % 4)];
                 let id = StreamId(next.saturating_sub(rng.below(2 + seed)));

@@ -31,7 +31,8 @@ impl UnixTime {
         // Hinnant's `civil_from_days` ("chrono-compatible date algorithms"). Years start in March
         // so that the leap day comes last. The Unix epoch is 719,468 days after March 1 of the year
         // 0.
-        let (era, of_era) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
+        let era = (days + 719_468) / 146_097;
+        let of_era = (days + 719_468) % 146_097;
         let of_era_years = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
         let of_year = of_era - (365 * of_era_years + of_era_years / 4 - of_era_years / 100);
         let month = (5 * of_year + 2) / 153;
@@ -45,13 +46,17 @@ impl UnixTime {
 /// cannot represent the last day of the year 9999 as a timestamp, so this is implemented here.
 impl fmt::Display for UnixTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, second) = (self.0 / DAY, self.0 % DAY);
+        let days = self.0 / DAY;
+        let second = self.0 % DAY;
         let (year, month, day) = self.date();
         let named = |names: &[&'static str], at: u64| {
             usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or_default()
         };
-        let (weekday, month) = (named(&WEEKDAYS, days % 7), named(&MONTHS, (month + 9) % 12));
-        let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
+        let weekday = named(&WEEKDAYS, days % 7);
+        let month = named(&MONTHS, (month + 9) % 12);
+        let hour = second / 3_600;
+        let minute = second / 60 % 60;
+        let second = second % 60;
         write!(f, "{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
     }
 }

@@ -251,7 +251,8 @@ macro_rules! conversions {
                     }
                     // The rules are all that a released worker has of the snapshot.
                     (Address::Worker(_), Self::Endpoints(rules)) => {
-                        let (rules, file_rules) = (rules.rules(), rules.rules());
+                        let file_rules = rules.rules();
+                        let rules = rules.rules();
                         let snapshot = Snapshot { rules, file_rules, ..Snapshot::default() };
                         Message::Worker(ToWorker::Snapshot(Arc::new(snapshot)))
                     }

@@ -80,7 +80,8 @@ impl Collector {
                     None => continue,
                 }
             };
-            let (ask, writes) = (request.id.1, self.settings.write.is_some());
+            let ask = request.id.1;
+            let writes = self.settings.write.is_some();
             let reason = match request.job() {
                 // An inquiry cannot carry the filter.
                 Some(job) if job.tenant().is_some() => Reason::InvalidQuery,
@@ -180,7 +181,9 @@ pub(super) fn from_node(
 
 fn inquire(to: Address, request: &Request) -> Option<Action<Letter>> {
     let Operation::Query(Job::Status(status), node) = &request.operation else { return None };
-    let ((by, ask), query, node) = (request.id, status.query.clone(), node.clone());
+    let (by, ask) = request.id;
+    let query = status.query.clone();
+    let node = node.clone();
     Some(Action::Letter { to, letter: Letter::Inquire(Box::new(Inquiry { by, ask, query, node })) })
 }
 

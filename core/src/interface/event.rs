@@ -576,7 +576,8 @@ mod tests {
     #[test]
     fn events_accumulate_only_for_a_driver_that_polls() {
         let event = |number: usize| {
-            let (endpoint, node) = ("web".parse().unwrap(), number.to_string());
+            let endpoint = "web".parse().unwrap();
+            let node = number.to_string();
             let shortcut = Shortcut { endpoint, node, kind: ShortcutKind::Direct };
             Event::ShortcutOpened { shortcut }
         };

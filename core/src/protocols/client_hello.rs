@@ -34,7 +34,8 @@ pub fn parse(bytes: &[u8]) -> ParseResult {
 /// Joins the records that carry the `ClientHello`. The error is a lower bound on the number of
 /// bytes needed, or `None` if the connection starts with anything else.
 fn reassemble(bytes: &[u8]) -> Result<Vec<u8>, Option<usize>> {
-    let (mut message, mut offset) = (Vec::new(), 0);
+    let mut message = Vec::new();
+    let mut offset = 0;
     loop {
         let length = match *message {
             [CLIENT_HELLO, high, middle, low, ..] => {
@@ -76,10 +77,11 @@ fn parse_server_name(mut message: &[u8]) -> Option<String> {
     for width in [1, 2, 1] {
         take_length_prefixed(&mut hello, width)?;
     }
-    let (mut extensions, mut found) = (take_length_prefixed(&mut hello, 2)?, None);
+    let mut extensions = take_length_prefixed(&mut hello, 2)?;
+    let mut found = None;
     while !extensions.is_empty() {
-        let (kind, body) =
-            (read_uint(take(&mut extensions, 2)?), take_length_prefixed(&mut extensions, 2)?);
+        let kind = read_uint(take(&mut extensions, 2)?);
+        let body = take_length_prefixed(&mut extensions, 2)?;
         // With two names, the service might act on the one that did not select it.
         if kind == EXTENSION_SERVER_NAME && found.replace(body).is_some() {
             return None;
@@ -91,7 +93,8 @@ fn parse_server_name(mut message: &[u8]) -> Option<String> {
 /// Parses a `server_name` extension that has exactly one name (RFC 6066, section 3).
 fn parse_host_name(mut extension: &[u8]) -> Option<String> {
     let mut list = take_length_prefixed(&mut extension, 2)?;
-    let (kind, name) = (read_uint(take(&mut list, 1)?), take_length_prefixed(&mut list, 2)?);
+    let kind = read_uint(take(&mut list, 1)?);
+    let name = take_length_prefixed(&mut list, 2)?;
     let is_valid = kind == NAME_TYPE_HOST_NAME
         && extension.is_empty()
         && list.is_empty()

@@ -74,7 +74,8 @@ pub fn encode_v2(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
         IpPair::V4(from, to) => (TCP4, 12, [from.octets(), to.octets()].concat()),
         IpPair::V6(from, to) => (TCP6, 36, [from.octets(), to.octets()].concat()),
     };
-    let (from, to) = (source.port().to_be_bytes(), destination.port().to_be_bytes());
+    let from = source.port().to_be_bytes();
+    let to = destination.port().to_be_bytes();
     [V2_SIGNATURE, &[V2_COMMAND_PROXY, family, 0, length], &addresses, &from, &to].concat()
 }
 

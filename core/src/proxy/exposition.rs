@@ -32,7 +32,8 @@ pub enum Format {
 /// Negotiates the metrics format from the `Accept` header (RFC 9110, section 12.5.1). The format is
 /// Prometheus text unless the client explicitly accepts `OpenMetrics`.
 pub(crate) fn negotiate_format(head: &RequestHead) -> Format {
-    let (mut open, mut text) = (0, 0);
+    let mut open = 0;
+    let mut text = 0;
     for element in head.fields.all("accept").flat_map(elements) {
         let element = core::str::from_utf8(element).unwrap_or_default();
         let mut parts = element.split(';').map(str::trim);

@@ -106,7 +106,8 @@ mod tests {
         for length in [1, 123, 124, 125, 128] {
             let [this, other]: [RouteKey; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
-            let (key, mut routes) = (ShortKey::from_route_key(&this), Routes::new());
+            let key = ShortKey::from_route_key(&this);
+            let mut routes = Routes::new();
             routes.set_available(&key, target, Some(0));
             assert!(!routes.availability(&this).is_available(target));
             assert!(routes.availability(&other).is_available(target));

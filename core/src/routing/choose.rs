@@ -203,7 +203,8 @@ impl Loads {
 
     /// Returns the number of calls in flight to local tunnels and to other nodes, in that order.
     pub fn totals(&self) -> (u64, u64) {
-        let (mut tunnels, mut nodes) = (0, 0);
+        let mut tunnels = 0;
+        let mut nodes = 0;
         let requests = self.calls.iter().map(|(target, (calls, _))| (*target, *calls));
         for (target, calls) in requests.chain(self.sessions.by_target()) {
             *if target.is_remote() { &mut nodes } else { &mut tunnels } += u64::from(calls);
@@ -319,7 +320,8 @@ pub(super) fn choose_with_sessions(
     let first = rng.below(bound);
     let other = (first + 1 + rng.below(bound - 1)) % bound;
     let nth = |at: u64| fits.clone().nth(usize::try_from(at).unwrap_or(0));
-    let (first, other) = (nth(first)?, nth(other)?);
+    let first = nth(first)?;
+    let other = nth(other)?;
     let load = |target| loads.projected_load(target) + u64::from(sessions(target));
     Some(if is_less_loaded(other, first, load) { *other } else { *first })
 }

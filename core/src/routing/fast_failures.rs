@@ -104,8 +104,8 @@ impl FastFailureTracker {
             self.streak_count += usize::from(!is_known);
             let all = self.endpoints.entry(endpoint.clone()).or_default();
             let streak = all.targets.entry(target).or_default();
-            (streak.length, streak.expires) =
-                (streak.length.saturating_add(1), now + STREAK_LIFETIME);
+            streak.length = streak.length.saturating_add(1);
+            streak.expires = now + STREAK_LIFETIME;
         }
     }
 

@@ -240,8 +240,8 @@ impl OutlierDetector {
         responded: bool,
     ) {
         let Some(history) = self.history(endpoint, target) else { return };
-        (history.next_probe_at, history.is_unresponsive) =
-            (now, history.is_unresponsive && !responded);
+        history.next_probe_at = now;
+        history.is_unresponsive = history.is_unresponsive && !responded;
         if history.ejected && history.is_unresponsive {
             history.back_off(now);
             let report = history.report_ejection_change(endpoint, target);
@@ -324,7 +324,9 @@ impl History {
                 // Keep one failure after a recovery. The history then stays for a whole window, so
                 // the back-off keeps growing if the target fails again soon.
                 self.result_bits = if recovered { 1 } else { self.result_bits } << 1;
-                (self.unreachable, self.is_unresponsive, self.updated) = (false, false, now);
+                self.unreachable = false;
+                self.is_unresponsive = false;
+                self.updated = now;
                 if recovered {
                     self.next_probe_at = now;
                 }
@@ -353,7 +355,9 @@ impl History {
     /// Starts a back-off period that is twice as long as the previous one.
     fn back_off(&mut self, now: Instant) {
         self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        (self.next_probe_at, self.bypassed_calls, self.failed_probes) = (now + self.backoff, 0, 0);
+        self.next_probe_at = now + self.backoff;
+        self.bypassed_calls = 0;
+        self.failed_probes = 0;
     }
 
     /// Returns the report of the current state, or `None` if no ejection has started or ended.

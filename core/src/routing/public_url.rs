@@ -51,7 +51,8 @@ impl PublicUrl {
 
     /// Returns the host name in the public URL of an endpoint.
     pub(crate) fn host(&self, endpoint: &EndpointId) -> Option<String> {
-        let (id, domain) = (endpoint.as_str(), &self.domain);
+        let id = endpoint.as_str();
+        let domain = &self.domain;
         let is_valid = id.split('.').all(is_label) && id.len() + domain.len() <= NAME_MAX;
         is_valid.then(|| format!("{id}{domain}"))
     }

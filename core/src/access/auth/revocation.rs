@@ -160,7 +160,8 @@ impl Revocation {
             let digits = parts.next()?;
             u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)
         };
-        let (at, until) = (time()?, time()?);
+        let at = time()?;
+        let until = time()?;
         let name = TokenName(parts.next()?.into());
         Some(Self { of, name, at, until })
     }
@@ -304,7 +305,8 @@ mod tests {
     use super::*;
 
     fn said(name: &str) -> Revocation {
-        let (at, until) = (1_766_480_000, 4_102_444_800);
+        let at = 1_766_480_000;
+        let until = 4_102_444_800;
         Revocation { of: Revoked::Subject, name: TokenName::new(name), at, until }
     }
 
@@ -338,7 +340,8 @@ mod tests {
     #[test]
     fn long_names_are_truncated_and_stay_distinct() {
         for name in ["x".repeat(300), "ü".repeat(20), "é~.~".repeat(9)] {
-            let (one, other) = (said(&name), said(&(name.clone() + "y")));
+            let one = said(&name);
+            let other = said(&(name.clone() + "y"));
             assert_ne!(one, other);
             assert_eq!(Revocation::read(&one.entry()), Some(one.clone()), "{}", one.entry());
             let text = one.name.text();

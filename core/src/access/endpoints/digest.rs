@@ -18,7 +18,8 @@ pub fn digest(canonical: &Value) -> String {
 /// Returns the digest of the rules, or `None` if there are none. Only the order of patterns counts,
 /// because a rule for one endpoint is either shadowed or not.
 pub fn rules_digest(all: &Rules) -> Option<String> {
-    let (mut singles, mut patterns) = (BTreeSet::new(), Vec::new());
+    let mut singles = BTreeSet::new();
+    let mut patterns = Vec::new();
     // Many rules can share one long list of users or networks.
     let mut lists = BTreeMap::new();
     for (at, rule) in all.file.iter().enumerate() {

@@ -78,7 +78,8 @@ mod tests {
         let all: Vec<_> =
             texts.split(' ').map(|text| EndpointPattern::parse(text).unwrap()).collect();
         for start in 0..all.len() {
-            let (mut index, mut list) = (PatternIndex::default(), Vec::new());
+            let mut index = PatternIndex::default();
+            let mut list = Vec::new();
             for next in all.iter().cycle().skip(start).take(all.len() + 2) {
                 index.push(next);
                 list.push(next);

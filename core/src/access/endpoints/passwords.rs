@@ -74,7 +74,8 @@ impl PasswordCheck {
         hash: &PasswordHash,
         is_own: bool,
     ) -> Self {
-        let (rule, text) = (rule.as_str(), hash.text.as_bytes());
+        let rule = rule.as_str();
+        let text = hash.text.as_bytes();
         Self {
             cache_key: Digest::of(&[rule.as_bytes(), name, password, text, &[is_own.into()]]),
             hash_belongs_to_user: is_own,

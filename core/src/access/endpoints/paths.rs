@@ -70,7 +70,8 @@ pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
     if text.chars().any(char::is_control) || text.split(['/', '\\']).any(resembles_dot_segment) {
         return None;
     }
-    let (mut normalized, mut rest) = (Vec::with_capacity(path.len()), path);
+    let mut normalized = Vec::with_capacity(path.len());
+    let mut rest = path;
     while let Some((byte, after)) = rest.split_first() {
         rest = after;
         if *byte != b'%' {

@@ -227,8 +227,8 @@ impl Rules {
             (rule.methods.is_empty() && !wider.methods.is_empty()).then_some("methods"),
             (rule.paths.is_empty() && !wider.paths.is_empty()).then_some("paths"),
         ];
-        let (lost, wider) =
-            (lost.into_iter().flatten().collect::<Vec<_>>().join(" and "), wider.endpoint.as_str());
+        let lost = lost.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+        let wider = wider.endpoint.as_str();
         (!lost.is_empty()).then(|| {
             format!(
                 "the rule for {name} replaces the rule for {wider}, and drops its {lost}; \

@@ -23,7 +23,8 @@ impl Cookie {
 
     /// Sets the cookie in a response. A lifetime of 0 seconds deletes the cookie.
     pub(crate) fn set(self, fields: &mut Fields, is_secure: bool, value: &str, seconds: u64) {
-        let (name, secure) = (self.name(is_secure), if is_secure { "; Secure" } else { "" });
+        let name = self.name(is_secure);
+        let secure = if is_secure { "; Secure" } else { "" };
         // With `Strict`, the browser would omit the cookie when it returns from the provider.
         let line =
             format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}");

@@ -133,7 +133,8 @@ mod tests {
     fn closed_tunnels_free_quota_and_rejected_tunnels_use_none() {
         let most = [(Quota::TokenEndpoints, 2), (Quota::TokenTunnels, 4)];
         let quotas = Quotas { most: most.into(), workers: 2 };
-        let (mut all, mut ids) = (Holdings::default(), ConnIds::new(Side::Accepted));
+        let mut all = Holdings::default();
+        let mut ids = ConnIds::new(Side::Accepted);
         let mut open = |all: &mut Holdings, token: &str, endpoint: &str| {
             let who = (WorkerId(0), ids.issue());
             let claims =

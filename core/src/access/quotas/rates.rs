@@ -213,7 +213,8 @@ mod tests {
     #[test]
     fn rate_limit_allows_a_one_second_burst_and_then_a_steady_rate() {
         for most in [1, 3, 100, 1_000_000_000] {
-            let (mut rates, mut now) = (Rates::default(), Instant::from_nanos(5));
+            let mut rates = Rates::default();
+            let mut now = Instant::from_nanos(5);
             let mut take = |now| rates.try_acquire(now, &limit(1, most, 1)) == Verdict::Allowed;
             let first = (0..most.min(1000)).filter(|_| take(now)).count();
             assert_eq!(first, usize::try_from(most.min(1000)).unwrap());
@@ -238,7 +239,8 @@ mod tests {
         {
             let mut rng = Seed::from_u64(u64::from(workers)).into_rng();
             let mut all: Vec<Rates> = (0..workers).map(|_| Rates::default()).collect();
-            let (mut node, mut taken) = (Rates::default(), 0);
+            let mut node = Rates::default();
+            let mut taken = 0;
             for millisecond in 1..10_000 {
                 let now = Instant::ZERO + Duration::from_millis(u64::from(millisecond));
                 for _ in 0..10 {
@@ -271,7 +273,8 @@ mod tests {
 
     #[test]
     fn bucket_table_is_bounded_and_still_limits_heavy_clients() {
-        let (mut rates, mut let_through) = (Rates::default(), 0);
+        let mut rates = Rates::default();
+        let mut let_through = 0;
         for address in 0..200_000_u32 {
             let now = Instant::from_nanos(u64::from(address) * 1_000);
             assert_eq!(

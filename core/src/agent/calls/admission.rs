@@ -67,9 +67,8 @@ impl CallContext<'_> {
             None => Ok(Admitted::default()),
         };
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
-        let mut allowed = allowed.and_then(|admitted| {
-            selected.and(Ok(admitted)).map_err(|why| Denial::Rule((why, None)))
-        });
+        let routed = selected.map_err(|why| Denial::Rule((why, None)));
+        let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));
         let mut admitted =
             AdmittedRequest::new(&head, is_tcp, access::client_addresses(&head.fields));
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());

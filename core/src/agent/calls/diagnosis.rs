@@ -182,7 +182,8 @@ fn report_mismatch(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
     let kind = if mismatch == Mismatch::ClosesSilently { Mismatch::ExpectsTls } else { mismatch };
     if applies && !backend.diagnostics.reported_mismatches.contains(&kind) {
         backend.diagnostics.reported_mismatches.push(kind);
-        let (endpoint, service) = (backend.endpoint.clone(), backend.name.clone());
+        let endpoint = backend.endpoint.clone();
+        let service = backend.name.clone();
         let role = backend.diagnostics.role;
         io.events.push(Event::ServiceMismatch { endpoint, service, mismatch, role });
     }

@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn cors_allow_origin_is_rewritten_to_the_request_origin() {
-        let (own, client) = ("http://localhost:3000", "http://shop.example.com:8001");
+        let own = "http://localhost:3000";
+        let client = "http://shop.example.com:8001";
         for origin in [own, client] {
             let (_, rewrite) = told(&[("Origin", origin)]);
             assert_eq!(answer(&rewrite.unwrap(), "Access-Control-Allow-Origin", own), origin);

@@ -88,7 +88,8 @@ impl PrefixRewrite {
         let (part, path) = parts.iter_mut().skip(1).rev().find_map(|part| {
             let attribute: &[u8] = part;
             let mut pair = attribute.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
-            let (name, path) = (pair.next()?, pair.next()?);
+            let name = pair.next()?;
+            let path = pair.next()?;
             is(name, b"path").then_some((part, path))
         })?;
         if !matches!(path, [b'/', _, ..]) || self.has_prefix(path) {

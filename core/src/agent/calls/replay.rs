@@ -71,7 +71,8 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
     // The response is discarded as it arrives, so it needs no flow control.
     services.on_stream_event(cx, id, StreamEvent::Credit(usize::MAX / 2));
     if !body.is_empty() {
-        let (bytes, end) = (BytesMut::from(&*body), trailers.is_none());
+        let bytes = BytesMut::from(&*body);
+        let end = trailers.is_none();
         services.on_stream_event(cx, id, StreamEvent::Data { bytes, end });
     }
     if let Some(trailers) = trailers {

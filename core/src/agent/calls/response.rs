@@ -107,8 +107,9 @@ impl CallContext<'_> {
     /// tunnel. It then ends like a replay that has timed out, which releases the connection.
     fn discard_body(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let (record, tap, listener) =
-            (call.log_record.take(), call.capture.take(), call.route.listener);
+        let record = call.log_record.take();
+        let tap = call.capture.take();
+        let listener = call.route.listener;
         call.tunnel = None;
         if let Some((recorder, tap)) = self.calls.recorder.as_mut().zip(tap) {
             recorder.finish_capture(*tap, self.io.now(), None);
@@ -198,7 +199,8 @@ impl CallContext<'_> {
     /// before that reset is polled, so the error is reported here.
     fn send_headers(&mut self, id: CallId, event: StreamEvent) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let (Some(conn), stream) = (call.tunnel, call.stream) else { return };
+        let Some(conn) = call.tunnel else { return };
+        let stream = call.stream;
         let aborted =
             |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.rpc().was_aborted_as_oversized(stream));
         if aborted(self.uplinks) != Some(false) {

@@ -59,8 +59,8 @@ impl CallContext<'_> {
     /// Returns `true` if a call without a connection has time left to retry, and fails it otherwise.
     fn check_retry_deadline(&mut self, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
-        let (has_time, started) =
-            (self.io.now() < call.retry_until, call.request.may_have_reached_service());
+        let has_time = self.io.now() < call.retry_until;
+        let started = call.request.may_have_reached_service();
         if !has_time {
             self.reset_unreachable(id, started);
         }

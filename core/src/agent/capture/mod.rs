@@ -113,12 +113,14 @@ impl Recorder {
             return None;
         }
         self.captured_call_count += 1;
-        let (is_replay, mut progress) = (start.replay.is_some(), Progress::default());
+        let is_replay = start.replay.is_some();
+        let mut progress = Progress::default();
         progress.request.ended_at = end.then_some(start.time);
         self.batch
             .updates
             .insert(self.captured_call_count, Update { start: Some(Box::new(start)), progress });
-        let (number, left) = (self.captured_call_count, self.options.body_bytes_max);
+        let number = self.captured_call_count;
+        let left = self.options.body_bytes_max;
         let tap = CallCapture {
             sequence_number: number,
             request_bytes_remaining: left,
@@ -232,8 +234,10 @@ impl Recorder {
         if !is_large && !self.take_token(io) {
             return;
         }
-        (self.awaits_ack, self.has_updates) = (true, false);
-        (self.last_sent_at, self.batch_bytes_remaining) = (io.now(), self.options.batch_bytes_max);
+        self.awaits_ack = true;
+        self.has_updates = false;
+        self.last_sent_at = io.now();
+        self.batch_bytes_remaining = self.options.batch_bytes_max;
         let message = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
         io.push_action(Action::Letter { to: Recipient::Inspector.address(), letter: message });
     }

@@ -71,8 +71,10 @@ impl Dialer {
             None => (io.options.server.host.clone(), io.options.server.port),
         };
         io.lookup_count += 1;
-        (self.lookup_id, self.stage) = (io.lookup_count, Stage::Resolving);
-        (self.timeout_margin, self.last_received_at) = (slack, heard_at);
+        self.lookup_id = io.lookup_count;
+        self.stage = Stage::Resolving;
+        self.timeout_margin = slack;
+        self.last_received_at = heard_at;
         io.lookups.insert(self.lookup_id, self.session);
         io.actions.push_back(Action::Resolve { ask: QueryId(self.lookup_id), host, port });
         self.deadline = io.now() + io.limits.dial_timeout + slack;
@@ -207,7 +209,8 @@ impl Dialer {
             io.lookups.remove(&self.lookup_id);
             self.cancel_dials(io, Fault::Other);
         }
-        (self.stage, self.failure) = (Stage::Idle, None);
+        self.stage = Stage::Idle;
+        self.failure = None;
     }
 
     /// Closes all sockets.

@@ -51,7 +51,9 @@ impl Handshake {
         heard_at: Instant,
     ) -> Self {
         io.handshake_count += 1;
-        let (options, now, number) = (&io.options, io.now(), io.handshake_count);
+        let options = &io.options;
+        let now = io.now();
+        let number = io.handshake_count;
         let host = authority(&options.server.host, options.server.port, options.transport);
         let suffix = ticket.map_or("", |_| PATH_SUFFIX);
         let target =
@@ -70,7 +72,8 @@ impl Handshake {
         let limits = Arc::clone(&io.limits);
         let deadline = now + ticket.map_or(limits.handshake_timeout, |_| RESUME_TIMEOUT);
         let machine = ClientHandshake::for_tcp(now, &mut io.rng, &host, &target, &fields, limits);
-        let (machine, is_resumption) = (Box::new(machine), ticket.is_some());
+        let machine = Box::new(machine);
+        let is_resumption = ticket.is_some();
         Self {
             conn,
             started: now,

@@ -62,7 +62,9 @@ impl ResumableConnection {
     ) -> Self {
         let budget = &io.options.memory_budget;
         let machine = Machine::new(io.now(), Role::Forwarder, timeout, budget, Account::default());
-        let (dialer, socket, stage) = (Dialer::new(session, Some(ticket)), None, Stage::Running);
+        let dialer = Dialer::new(session, Some(ticket));
+        let socket = None;
+        let stage = Stage::Running;
         let mut this = Self { machine, peer, dialer, socket, stage, suspension: None };
         this.machine.on_round_trip(io.now(), opened.round_trip);
         this.attach_socket(io, opened);
@@ -275,7 +277,8 @@ impl ResumableConnection {
     }
 
     fn on_failure(&mut self, io: &mut Io, failure: Failure) -> Result<(), Failure> {
-        let (now, may_have_call) = (io.now(), self.may_have_call());
+        let now = io.now();
+        let may_have_call = self.may_have_call();
         // Without a suspension, the old WebSocket has recovered.
         let Some(suspension) = &mut self.suspension else { return Ok(()) };
         let is_replaced = failure == Failure::AgentReplaced && !suspension.was_silent;
@@ -336,7 +339,8 @@ impl ResumableConnection {
     fn suspend(&mut self, io: &mut Io, failure: Failure) -> &mut Suspension {
         self.suspension.get_or_insert_with(|| {
             io.reports.push_back(Report::Suspended(self.peer, failure.clone()));
-            let (since, was_silent) = (io.now(), failure == SILENCE_FAILURE);
+            let since = io.now();
+            let was_silent = failure == SILENCE_FAILURE;
             Suspension {
                 since,
                 attempts: 0,

@@ -219,7 +219,8 @@ impl Session {
     }
 
     fn open(&mut self, io: &mut Io, mut opened: OpenWebSocket) {
-        let (now, window) = (io.now(), opened.grant.map_or(io.limits.window_bytes, |_| 0));
+        let now = io.now();
+        let window = opened.grant.map_or(io.limits.window_bytes, |_| 0);
         self.server = if let Some(grant) = opened.grant {
             let server = ResumableConnection::new(io, (self.id, self.outcome.peer), grant, opened);
             ServerConnection::Resumable(Box::new(server))

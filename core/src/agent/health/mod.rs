@@ -119,7 +119,8 @@ impl HealthChecker {
             Some(options) if self.checks.contains_key(&key) => {
                 self.stop_and_reschedule(cx, key);
                 let check = self.check_mut(key);
-                (check.options, check.ends_on_recovery) = (options, false);
+                check.options = options;
+                check.ends_on_recovery = false;
                 schedule_timer(cx.io, key, Duration::ZERO);
             }
             Some(options) => self.add(cx, key, options),
@@ -170,8 +171,8 @@ impl HealthChecker {
         match check.phase {
             Phase::Waiting if check.risks_being_blocked(cx.listeners.get(key)) => {
                 let listener = cx.listeners.get(key);
-                let (endpoint, service) =
-                    (listener.endpoint.clone(), listener.backend.name.clone());
+                let endpoint = listener.endpoint.clone();
+                let service = listener.backend.name.clone();
                 cx.io.events.push(Event::HealthCheckStopped { endpoint, service });
                 self.remove(cx, key);
             }
@@ -190,15 +191,16 @@ impl HealthChecker {
             }
             // If DNS is slow, check the last known addresses instead.
             Phase::Resolving => {
-                let (service, timeout) =
-                    (cx.listeners.get(key).backend.service, check.options.timeout);
+                let service = cx.listeners.get(key).backend.service;
+                let timeout = check.options.timeout;
                 cx.io.dns_cache.remove_waiter(service, Waiter::Health(key));
                 schedule_timer(cx.io, key, timeout);
                 self.dial(cx, key, 0, Fault::TimedOut);
             }
             Phase::Probing { conn, tried } => {
-                let (first, state, timeout) =
-                    (check.first_address_index, check.state, check.options.timeout);
+                let first = check.first_address_index;
+                let state = check.state;
+                let timeout = check.options.timeout;
                 if self.probes.get(conn).is_some_and(Probe::is_dialing) {
                     let service = cx.listeners.get(key).backend.service;
                     cx.io.dns_cache.skip_address(service, first + tried);
@@ -298,7 +300,8 @@ impl HealthChecker {
     /// Dials the next address after `tried` have failed. If there is none, the check fails with
     /// `fault`.
     fn dial(&mut self, cx: &mut Context<'_>, key: ListenerKey, tried: usize, fault: Fault) {
-        let (listener, check) = (cx.listeners.get(key), self.check_mut(key));
+        let listener = cx.listeners.get(key);
+        let check = self.check_mut(key);
         if tried == 0 {
             check.first_address_index =
                 cx.io.dns_cache.first_address_index(listener.backend.service);
@@ -326,7 +329,8 @@ impl HealthChecker {
         let HealthProbe::Http(path) = &self.check_mut(key).options.probe else {
             return self.pass_tcp_check(cx, conn, key);
         };
-        let (listener, mut fields) = (cx.listeners.get(key), Fields::new());
+        let listener = cx.listeners.get(key);
+        let mut fields = Fields::new();
         fields.push(
             b"Host",
             listener
@@ -397,7 +401,8 @@ impl HealthChecker {
         check.state = before.next(result.is_ok(), &check.options);
         if core::mem::discriminant(&before) != core::mem::discriminant(&check.state) {
             let listener = cx.listeners.get(key);
-            let (endpoint, service) = (listener.endpoint.clone(), listener.backend.name.clone());
+            let endpoint = listener.endpoint.clone();
+            let service = listener.backend.name.clone();
             cx.io.events.push(match result {
                 Ok(()) => {
                     Event::ServiceHealthy { endpoint, service, first: before == State::Unknown }

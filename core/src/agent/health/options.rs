@@ -27,7 +27,8 @@ impl HealthCheck {
     /// Creates a health check with the default interval and thresholds, which are those of
     /// `HAProxy`.
     pub const fn new(probe: HealthProbe) -> Self {
-        let (interval, timeout) = (Duration::from_secs(2), Duration::from_secs(2));
+        let interval = Duration::from_secs(2);
+        let timeout = Duration::from_secs(2);
         Self { probe, interval, timeout, unhealthy_threshold: 3, healthy_threshold: 2 }
     }
 }

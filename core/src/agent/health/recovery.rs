@@ -29,9 +29,11 @@ impl HealthChecker {
             HealthCheck { timeout, healthy_threshold: 1, ..HealthCheck::new(HealthProbe::Tcp) },
         );
         let check = self.check_mut(key);
-        (check.state, check.ends_on_recovery) = (State::Unhealthy(0), true);
+        check.state = State::Unhealthy(0);
+        check.ends_on_recovery = true;
         let listener = cx.listeners.get(key);
-        let (endpoint, service) = (listener.endpoint.clone(), listener.backend.name.clone());
+        let endpoint = listener.endpoint.clone();
+        let service = listener.backend.name.clone();
         let failure = HealthFailure::Connection(fault);
         cx.io.events.push(Event::ServiceUnhealthy { endpoint, service, failure });
     }

@@ -152,7 +152,8 @@ impl Http1Connections {
     pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         if call.request.retries() > 0 || !self.try_reuse_idle(cx.io, id, call) {
-            let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
+            let next = call.route.resolve(cx.io, id, call.request.peer());
+            let route = call.route;
             self.dial(cx, id, route, next);
         }
     }
@@ -166,7 +167,9 @@ impl Http1Connections {
             if let Some(local) = self.conns.get_mut(conn)
                 && local.is_established_and(client::Machine::is_idle)
             {
-                (local.call, local.deadline, local.reused_at) = (Some(id), None, Some(io.now()));
+                local.call = Some(id);
+                local.deadline = None;
+                local.reused_at = Some(io.now());
                 local.send_request(io, conn, call);
                 self.evict_idle(io, service);
                 return true;
@@ -213,7 +216,8 @@ impl Http1Connections {
     fn on_dial_failed(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         let id = self.close(cx.io, conn);
         if let Some((id, call)) = id.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
-            let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
+            let next = call.route.on_dial_failed(cx.io, id, fault);
+            let route = call.route;
             self.dial(cx, id, route, next);
         }
     }
@@ -248,7 +252,8 @@ impl Http1Connections {
     /// its idle timeout has expired, and otherwise checks for evictions.
     pub(super) fn on_timeout(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
-        let (service, until) = (local.service, local.idle_since + local.idle_timeout);
+        let service = local.service;
+        let until = local.idle_since + local.idle_timeout;
         if local.is_dialing() {
             self.on_dial_failed(cx, conn, Fault::TimedOut);
         } else if until <= cx.io.now() {
@@ -442,7 +447,8 @@ impl Conn {
         route.conn_state = ServiceConnState::Open { conn, stream: 0 };
         self.auth_bound |=
             request.head().is_some_and(|head| rules::uses_connection_auth(&head.fields));
-        (self.bound_client_id, self.bound_peer) = (request.client_connection_id(), request.peer());
+        self.bound_client_id = request.client_connection_id();
+        self.bound_peer = request.peer();
         self.idle_timeout =
             if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
         let upgrade = request.is_upgrade();

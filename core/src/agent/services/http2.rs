@@ -228,7 +228,8 @@ impl Http2Connections {
                 sharing.unused_closes = 0;
                 call.route.conn_state = ServiceConnState::Open { conn, stream };
                 shared.calls.insert(stream, id);
-                (shared.has_carried_call, shared.deadline) = (true, None);
+                shared.has_carried_call = true;
+                shared.deadline = None;
                 // Keep a copy for a retry, because the service can refuse the stream or shut down
                 // before processing it.
                 let keep = call.request.retries() < REFUSED_RETRIES_MAX
@@ -312,7 +313,8 @@ impl Http2Connections {
                 sharing.dial_failed = true;
                 self.assign_waiting_calls(cx, backend);
                 let sharing = self.pools.at_mut(backend);
-                (sharing.dialing_call, sharing.dial_failed) = (None, false);
+                sharing.dialing_call = None;
+                sharing.dial_failed = false;
                 for id in core::mem::take(&mut sharing.waiting_calls) {
                     cx.on_unreachable(id, fault);
                 }
@@ -375,7 +377,8 @@ impl Http2Connections {
         let backend = self.conns.get(conn).map(|shared| shared.backend);
         self.close(cx.io, conn);
         if let Some((id, call)) = dialer.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
-            let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
+            let next = call.route.on_dial_failed(cx.io, id, fault);
+            let route = call.route;
             self.dial(cx, id, route, next);
         } else if let Some(backend) = backend {
             // Calls may have been waiting for the connection's preface.

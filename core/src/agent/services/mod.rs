@@ -265,7 +265,8 @@ impl Services {
         result: ResolveResult,
     ) {
         let Some(call) = cx.calls.get_mut(id) else { return };
-        let (next, route) = (call.route.on_resolved(cx.io, id, result), call.route);
+        let next = call.route.on_resolved(cx.io, id, result);
+        let route = call.route;
         if route.http2 {
             self.http2.dial(cx, id, route, next);
         } else if route.tcp {

@@ -54,10 +54,12 @@ impl Route {
     pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
         let transport = backend.in_process_transport.or(http2).unwrap_or(backend.transport);
         let path = ServiceConnState::Resolving { stale: None };
-        let (http2, tcp) = (http2.is_some(), listener.tcp.is_some_and(|tcp| !tcp.udp));
-        let (Backend { key, service, .. }, udp) =
-            (backend, listener.tcp.is_some_and(|tcp| tcp.udp));
-        let (key, service) = (*key, *service);
+        let http2 = http2.is_some();
+        let tcp = listener.tcp.is_some_and(|tcp| !tcp.udp);
+        let Backend { key, service, .. } = backend;
+        let udp = listener.tcp.is_some_and(|tcp| tcp.udp);
+        let key = *key;
+        let service = *service;
         Self {
             listener: key.listener,
             backend: key,

@@ -104,7 +104,8 @@ impl TcpConnections {
         {
             self.shorten_disconnected_timeouts(cx.io, tcp::call::parse_addresses(head).source.ip());
         }
-        let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
+        let next = call.route.resolve(cx.io, id, call.request.peer());
+        let route = call.route;
         self.dial(cx, id, route, next);
     }
 
@@ -286,7 +287,8 @@ impl TcpConnections {
     fn on_dial_failed(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         let id = self.close(cx.io, conn);
         if let Some((id, call)) = id.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
-            let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
+            let next = call.route.on_dial_failed(cx.io, id, fault);
+            let route = call.route;
             self.dial(cx, id, route, next);
         }
     }
@@ -330,7 +332,9 @@ impl TcpConnections {
             if session.process_actions(cx, *call, stream) {
                 self.conns_by_ticket.remove(&session.grant.ticket.secret.digest());
                 self.disconnected_forwarders.remove(&conn);
-                (local.resumable_session, local.call, local.deadline) = (None, None, None);
+                local.resumable_session = None;
+                local.call = None;
+                local.deadline = None;
                 break;
             }
             match stream.poll() {
@@ -389,7 +393,8 @@ impl Conn {
         let call = cx.calls.get_mut(self.call?)?;
         let head =
             call.request.head().filter(|head| Request::from_headers(&head.fields).is_some())?;
-        let (listener, client) = (call.route.listener, tcp::call::parse_addresses(head).source);
+        let listener = call.route.listener;
+        let client = tcp::call::parse_addresses(head).source;
         let grant = Grant { ticket: cx.issue_resume_ticket(listener), suspension_timeout: timeout };
         self.resumable_session = Some(Box::new(Session::new(cx, grant, listener, client)));
         Some(grant.ticket.secret.digest())

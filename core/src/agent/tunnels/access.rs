@@ -67,7 +67,8 @@ impl AccessView {
     /// Adopts the restrictions of a listener that has been updated in place.
     pub(super) fn update(&mut self, listener: &Listener) {
         let Self { local_restrictions, public_paths, link, .. } = Self::new(listener);
-        (self.local_restrictions, self.public_paths) = (local_restrictions, public_paths);
+        self.local_restrictions = local_restrictions;
+        self.public_paths = public_paths;
         if self.link.as_ref().map(|known| &known.link) != listener.private_link() {
             self.link = link;
         }

@@ -92,9 +92,10 @@ impl Tunnels {
                 self.group(at).matching_ids(|one| one.stage == Stage::Inactive).first()
         {
             let other = self.registration_mut(at);
-            (other.first_address_index, other.consecutive_failures) =
-                (first_address_index.wrapping_add(tried), failures);
-            (other.is_extra_tunnel, other.is_racing) = (false, true);
+            other.first_address_index = first_address_index.wrapping_add(tried);
+            other.consecutive_failures = failures;
+            other.is_extra_tunnel = false;
+            other.is_racing = true;
             self.start_attempt(io, at);
         }
     }
@@ -104,7 +105,8 @@ impl Tunnels {
     /// A tunnel moves to a random address that the listener does not use, so that a node's agents
     /// spread over all other nodes. It keeps its address family, which is known to work.
     pub(super) fn choose_next_address(&mut self, io: &mut Io, at: RegistrationId) {
-        let (group, registration) = (self.group(at), self.registration(at));
+        let group = self.group(at);
+        let registration = self.registration(at);
         let all: Vec<_> = (0..usize::MAX)
             .map_while(|nth| io.dns_cache.nth_address(self.server_name_id, 0, nth))
             .collect();
@@ -184,8 +186,10 @@ impl Tunnels {
         };
         // Discard the cluster size that the previous node reported.
         let registration = self.registration_mut(at);
-        (registration.last_dialed_address, registration.cluster_size) = (Some(to), 1);
-        let (conn, retry_after) = (self.uplinks.dial(io, at, to), failure.retry_after);
+        registration.last_dialed_address = Some(to);
+        registration.cluster_size = 1;
+        let conn = self.uplinks.dial(io, at, to);
+        let retry_after = failure.retry_after;
         self.set_stage(io, at, Stage::Connecting { conn, tried, slow_at, retry_after });
     }
 
@@ -263,7 +267,8 @@ impl Tunnels {
             return;
         }
         let group = self.group(at);
-        let (served, surplus) = (group.availability_without(at), group.is_surplus(at));
+        let served = group.availability_without(at);
+        let surplus = group.is_surplus(at);
         let raced = group.others(at).any(|other| matches!(other.stage, Stage::Connecting { .. }));
         let generation = self.uplinks.token_generation();
         let registration = self.registration_mut(at);

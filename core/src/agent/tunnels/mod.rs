@@ -245,8 +245,8 @@ impl Tunnels {
     pub(super) fn report_link_expiry(&self, io: &mut Io, listener: ListenerKey) {
         let group = self.groups.at(listener);
         if !group.access.superseded {
-            let (endpoint, (_, service)) =
-                (group.endpoint.clone(), group.endpoint_and_service_names());
+            let endpoint = group.endpoint.clone();
+            let (_, service) = group.endpoint_and_service_names();
             io.events.push(Event::LinkExpired { endpoint, service });
         }
     }
@@ -378,16 +378,16 @@ impl Tunnels {
         let online = group.all().filter(|one| one.is_online()).filter_map(Registration::conn);
         let online: Vec<_> = online.collect();
         if let Some(access) = group.access.poll_access_change(&online, is_alone) {
-            let (endpoint, (_, service)) =
-                (group.endpoint.clone(), group.endpoint_and_service_names());
+            let endpoint = group.endpoint.clone();
+            let (_, service) = group.endpoint_and_service_names();
             io.events.push(Event::AccessChanged { endpoint, service, access });
         }
         if !online.is_empty()
             && let Some((url, link)) =
                 group.access.poll_link_change(io, at.listener, &group.public_urls)
         {
-            let (endpoint, (_, service)) =
-                (group.endpoint.clone(), group.endpoint_and_service_names());
+            let endpoint = group.endpoint.clone();
+            let (_, service) = group.endpoint_and_service_names();
             io.events.push(Event::LinkChanged { endpoint, service, url, link });
         }
     }
@@ -472,7 +472,8 @@ impl Tunnels {
         refusal: &Refusal,
         token: usize,
     ) {
-        let (status, mut code) = (refusal.status, refusal.error_code());
+        let status = refusal.status;
+        let mut code = refusal.error_code();
         // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
         // the node may be transient.
         let lasts = Refusal::is_permanent(status) && refusal.is_from_node();
@@ -551,10 +552,11 @@ impl Tunnels {
             // to this node.
             return self.reconcile_extra_tunnel(io, at);
         }
-        let ((endpoint, service), node) =
-            (self.group(at).endpoint_and_service_names(), self.uplinks.node_name(conn));
+        let (endpoint, service) = self.group(at).endpoint_and_service_names();
+        let node = self.uplinks.node_name(conn);
         let registration = self.registration_mut(at);
-        (registration.node_name, registration.is_extra_tunnel) = (node.clone(), false);
+        registration.node_name.clone_from(&node);
+        registration.is_extra_tunnel = false;
         self.ever_online = true;
         self.group_mut(at).was_online = true;
         self.group_mut(at).outage.end();

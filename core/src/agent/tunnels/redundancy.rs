@@ -193,7 +193,8 @@ impl RegistrationGroup {
     /// Stores the public URLs that a node sent, and reports them if they changed.
     pub(super) fn set_urls(&mut self, io: &mut Io, urls: Vec<String>) {
         if self.public_urls != urls {
-            (self.public_urls, self.urls_changed) = (urls, true);
+            self.public_urls = urls;
+            self.urls_changed = true;
             self.report_urls(io);
         }
     }

@@ -119,14 +119,13 @@ impl Tunnels {
         {
             return;
         }
-        let (node, server) = (registration.node_name.clone(), self.describe_server(at));
+        let node = registration.node_name.clone();
+        let server = self.describe_server(at);
         io.dns_cache.invalidate(self.server_name_id);
         let retry = self.start_replacement(io, at, conn);
         if self.group(at).is_online() {
-            let ((endpoint, service), why) = (
-                self.group(at).endpoint_and_service_names(),
-                DisconnectReason::Fault(Fault::TimedOut),
-            );
+            let (endpoint, service) = self.group(at).endpoint_and_service_names();
+            let why = DisconnectReason::Fault(Fault::TimedOut);
             io.log(LogEvent::TunnelDown { endpoint, service, node, server, why, retry });
         } else {
             io.events.push(Event::TunnelStalled { endpoint: self.endpoint(at), node });
@@ -166,7 +165,8 @@ impl Tunnels {
     /// Makes the old tunnel `conn` the current one again, if it still serves and no replacement can
     /// have received calls. Returns whether it did.
     fn try_restore_tunnel(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) -> bool {
-        let (group, registration) = (self.group(at), self.registration(at));
+        let group = self.group(at);
+        let registration = self.registration(at);
         let Some(uplink) = self.uplinks.get(conn) else { return false };
         if group.state != ListenerState::Active
             || !registration.draining_tunnels.contains(&conn)
@@ -181,7 +181,8 @@ impl Tunnels {
         self.cancel_attempt(io, at);
         let registration = self.registration_mut(at);
         registration.draining_tunnels.retain(|old| *old != conn);
-        (registration.last_dialed_address, registration.cluster_size) = (io.peer(conn), nodes);
+        registration.last_dialed_address = io.peer(conn);
+        registration.cluster_size = nodes;
         self.set_online(io, at, conn, rtt.unwrap_or_default());
         true
     }

@@ -54,8 +54,9 @@ pub(super) fn pause_other_names(local: &mut NodeState, failure: &Failure) {
 
 /// Records a failed attempt.
 pub(super) fn record_failure(local: &mut NodeState, wanted: &CertificateSpec, failure: &Failure) {
-    let (name, now, retry_after) =
-        (&wanted.name, local.unix_time(), failure.retry_after.unwrap_or(0));
+    let name = &wanted.name;
+    let now = local.unix_time();
+    let retry_after = failure.retry_after.unwrap_or(0);
     let mut attempts = local.store.clone_attempts(name);
     attempts.failures = attempts.failures.saturating_add(1);
     attempts.error = Some(failure.text.clone());
@@ -69,7 +70,8 @@ pub(super) fn record_failure(local: &mut NodeState, wanted: &CertificateSpec, fa
         attempts.resume_at = now + retry_after.min(SUSPENSION_MAX);
     }
     if matches!(failure.cause, Cause::Rejected | Cause::Validation) {
-        (attempts.order, attempts.suspensions) = (None, 0);
+        attempts.order = None;
+        attempts.suspensions = 0;
     }
     let is_requested = local.store.renewal_state(name) == Some(RenewalState::Ordering);
     let mut is_final = true;
@@ -90,7 +92,9 @@ pub(super) fn record_failure(local: &mut NodeState, wanted: &CertificateSpec, fa
 }
 
 const fn skip_backoff(attempts: &mut Attempts) {
-    (attempts.rejected_at, attempts.retry_after, attempts.resume_at) = (0, 0, 0);
+    attempts.rejected_at = 0;
+    attempts.retry_after = 0;
+    attempts.resume_at = 0;
 }
 
 fn set_renewal_state(local: &mut NodeState, name: &str, state: RenewalState) {

@@ -34,7 +34,8 @@ pub(super) fn sign(
     header: &Value,
     payload: &str,
 ) -> Result<Value, String> {
-    let (protected, payload) = (base64(header.to_string()), base64(payload));
+    let protected = base64(header.to_string());
+    let payload = base64(payload);
     let signature = crypto.sign(key, format!("{protected}.{payload}").as_bytes())?;
     Ok(json!({ "protected": protected, "payload": payload, "signature": base64(signature) }))
 }
@@ -47,7 +48,8 @@ pub(super) fn external_account_binding(
     url: &str,
 ) -> Result<Value, String> {
     let header = json!({ "alg": "HS256", "kid": account.key_id, "url": url });
-    let (protected, payload) = (base64(header.to_string()), base64(jwk(crypto, key)?.to_string()));
+    let protected = base64(header.to_string());
+    let payload = base64(jwk(crypto, key)?.to_string());
     let mac = crypto.hmac_sha256(&account.hmac_key, format!("{protected}.{payload}").as_bytes());
     Ok(json!({ "protected": protected, "payload": payload, "signature": base64(mac) }))
 }

@@ -121,8 +121,8 @@ impl Manager {
         }
         self.backoffs.reset(name);
         self.postponed_until = Instant::ZERO;
-        let (serial, node) =
-            (self.state.store.serial(name).into(), self.state.options.node.clone());
+        let serial = self.state.store.serial(name).into();
+        let node = self.state.options.node.clone();
         let request = RenewalRequest { serial, node, state: RenewalState::Requested };
         self.state.write(&Change::Request(name, &request));
     }
@@ -245,7 +245,8 @@ impl Manager {
     }
 
     fn finish_task(&mut self, task: &Task, outcome: Outcome) {
-        let (name, now) = (String::from(task.name()), self.state.clock.now());
+        let name = String::from(task.name());
+        let now = self.state.clock.now();
         if let Outcome::OrderFailed(failure) | Outcome::CheckFailed(failure) = &outcome
             && failure.is_local()
         {

@@ -144,7 +144,9 @@ impl NodeState {
     }
 
     pub(super) fn peers(&self) -> Peers<'_> {
-        let (store, node, live_nodes) = (&self.store, &self.options.node, &self.live_nodes);
+        let store = &self.store;
+        let node = &self.options.node;
+        let live_nodes = &self.live_nodes;
         Peers { store, node, live_nodes, now: self.clock.now() }
     }
 

@@ -316,7 +316,9 @@ impl Order {
             }
             State::Valid => {
                 self.valid_authorizations += 1;
-                (self.polls, self.waited, self.validation_error) = (0, Duration::ZERO, None);
+                self.polls = 0;
+                self.waited = Duration::ZERO;
+                self.validation_error = None;
                 self.update_open_order(|open| open.challenge = None);
                 self.enter_stage(cx, Stage::Poll(self.open_order()?.url.clone()))
             }

@@ -17,7 +17,8 @@ pub(super) struct ParkedTask {
 impl ParkedTask {
     /// Sets `task` aside. The node keeps a claim, so that no other node repeats the command.
     pub(super) fn new(local: &mut NodeState, task: Task) -> Self {
-        let (id, name) = (local.rng.next_u32(), task.name().into());
+        let id = local.rng.next_u32();
+        let name = task.name().into();
         local.parked_claim = Some(OrderClaim { id, name, challenge: None });
         Self { task, command_result: None }
     }

@@ -45,7 +45,8 @@ pub(super) struct Schedule<'a> {
 impl Schedule<'_> {
     /// Returns when a name is due for an order.
     pub(super) fn order_due_at(&self, wanted: &CertificateSpec) -> u64 {
-        let (name, budget) = (&wanted.name, self.budget());
+        let name = &wanted.name;
+        let budget = self.budget();
         let attempts =
             self.store.attempts(name).filter(|attempts| self.is_plausible(attempts.rejected_at));
         let token_at = |burst: u64| budget.full_at.saturating_sub((burst - 1) * ORDER_INTERVAL);
@@ -148,7 +149,8 @@ impl Schedule<'_> {
     }
 
     fn renew_at(&self, certificate: &Certificate) -> u64 {
-        let (end, lifetime) = (certificate.not_after.as_unix(), lifetime(certificate));
+        let end = certificate.not_after.as_unix();
+        let lifetime = lifetime(certificate);
         let window = self.store.renewal_info(&certificate.name).and_then(|renewal| renewal.window);
         let at = match window {
             // A random point in the window, on which all nodes agree.

@@ -101,7 +101,8 @@ impl Session {
             (PendingResponse::Call | PendingResponse::Lookup, "accountDoesNotExist")
                 if self.account_status != AccountStatus::Checked =>
             {
-                (self.account.url, self.account_status) = (None, AccountStatus::Unknown);
+                self.account.url = None;
+                self.account_status = AccountStatus::Unknown;
             }
             // This error has many causes, and step-ca sends the same text for all of them.
             (PendingResponse::Call, "unauthorized")
@@ -174,7 +175,8 @@ impl Session {
             } else {
                 self.registration_payload(cx)?
             };
-            let (url, jwk) = (&self.directory.new_account, jws::jwk(cx.crypto, key)?);
+            let url = &self.directory.new_account;
+            let jwk = jws::jwk(cx.crypto, key)?;
             let header = json!({ "alg": "ES256", "jwk": jwk, "nonce": nonce, "url": url });
             (url, header, payload.to_string())
         };

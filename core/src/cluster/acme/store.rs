@@ -270,7 +270,8 @@ impl Store {
 
     /// Returns the key, value and expiry time of the record for a change.
     pub(super) fn encode(&self, change: &Change<'_>, now: u64) -> (Bytes, Option<Bytes>, UnixTime) {
-        let (ca, node) = (&self.ca, &self.node);
+        let ca = &self.ca;
+        let node = &self.node;
         let after = |start: u64, span: u64| UnixTime::from_unix(start.saturating_add(span));
         let retained = after(now, RETENTION);
         let (key, value, expires) = match change {

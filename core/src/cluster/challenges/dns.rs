@@ -46,8 +46,8 @@ impl Zones {
         let apex = |name: &str| {
             [CHALLENGE_LABEL, &encode_name(name.strip_prefix("*.").unwrap_or(name))].concat()
         };
-        let (apexes, name_server) =
-            (names.into_iter().map(apex).collect(), name_server.map(encode_name));
+        let apexes = names.into_iter().map(apex).collect();
+        let name_server = name_server.map(encode_name);
         Self { apexes, name_server, txt_values: BTreeMap::new() }
     }
 

@@ -86,7 +86,8 @@ impl DnsResponder {
             let Some(Response { complete, .. }) = self.zones.respond(query) else { break true };
             held.machine.outbox.put(&encode_length(complete.len()));
             held.machine.outbox.put(&complete);
-            (rest, *queries) = (after, *queries + 1);
+            rest = after;
+            *queries += 1;
             if *queries == QUERIES_MAX {
                 break true;
             }

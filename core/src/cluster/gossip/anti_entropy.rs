@@ -43,7 +43,8 @@ impl Machine {
     /// `None` if this node has no copy of that log.
     pub(super) fn log_head_of(&self, instance: InstanceId) -> Option<Head> {
         if instance == self.local_member.boot {
-            let (incarnation, head) = (self.local_member.incarnation, self.local_log.log().head());
+            let incarnation = self.local_member.incarnation;
+            let head = self.local_log.log().head();
             return Some(Head { boot: instance, incarnation, head });
         }
         let incarnation = self.members.get(instance)?.member.incarnation;
@@ -161,7 +162,8 @@ impl Machine {
             self.append(reply, &Message::Who(head.boot));
             return true;
         };
-        let (state, incarnation) = (known.member.state, known.member.incarnation);
+        let state = known.member.state;
+        let incarnation = known.member.incarnation;
         match state {
             // The sender itself is recorded as dead. `piggyback_updates` adds that record to the
             // reply, so that the sender can refute it.

@@ -112,7 +112,8 @@ impl Machine {
     pub(super) fn handle_join_response(&mut self, from: InstanceId, messages: Messages<'_>) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.joins_in_flight = search.joins_in_flight.saturating_sub(1);
-        let (mut goals, mut joining) = (BTreeMap::new(), false);
+        let mut goals = BTreeMap::new();
+        let mut joining = false;
         for message in messages.filter_map(Result::ok) {
             if let Message::Heads { heads, .. } = message {
                 goals.extend(heads.iter().map(|head| (head.boot, head.head)));

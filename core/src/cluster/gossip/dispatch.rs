@@ -278,8 +278,10 @@ impl Machine {
             Some(_) => DATAGRAM_MAX,
             None => super::CONSULT_MAX,
         };
-        let (recipient, start, datagrams_remaining, scans_left) =
-            (to, bytes.len(), REPLY_DATAGRAMS, FULL_SCANS_PER_PACKET);
+        let recipient = to;
+        let start = bytes.len();
+        let datagrams_remaining = REPLY_DATAGRAMS;
+        let scans_left = FULL_SCANS_PER_PACKET;
         PacketBuilder {
             to,
             encrypted_for: recipient,
@@ -353,7 +355,8 @@ impl Machine {
     pub(super) fn piggyback_updates(&mut self, packet: &mut PacketBuilder) {
         let stored = self.members.record_of_instance(packet.to);
         if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
-            let (instance, by) = (packet.to, self.local_member.boot);
+            let instance = packet.to;
+            let by = self.local_member.boot;
             let claim = StateUpdate {
                 boot: instance,
                 incarnation: stored.incarnation,
@@ -367,8 +370,8 @@ impl Machine {
             }
         }
         if self.members.is_live(packet.to) && !self.rumors.is_empty() {
-            let (times, capacity) =
-                (self.retransmit_limit(), packet.free_bytes().min(RUMORS_BYTES));
+            let times = self.retransmit_limit();
+            let capacity = packet.free_bytes().min(RUMORS_BYTES);
             self.rumors.piggyback(self.clock.now(), &mut packet.bytes, capacity, times);
         }
     }

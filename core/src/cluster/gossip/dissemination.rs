@@ -112,7 +112,8 @@ impl Machine {
 
     /// Runs a gossip round: sends pending updates to a few random members.
     pub(super) fn run_round(&mut self) {
-        (self.dissemination.last_round, self.dissemination.next_round) = (self.now(), None);
+        self.dissemination.last_round = self.now();
+        self.dissemination.next_round = None;
         let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
         for instance in &targets {
             let Some(known) = self.members.get(*instance) else { continue };

@@ -101,7 +101,8 @@ impl Machine {
             self.identify_over_tcp(*seed);
         }
         if let Some(known) = self.members.random_dead(&mut self.rng) {
-            let (addr, instance) = (known.member.addr, known.member.boot);
+            let addr = known.member.addr;
+            let instance = known.member.boot;
             self.ping(instance, addr, PingPurpose::Discovery);
             self.ping_over_tcp(instance, addr);
         }
@@ -160,7 +161,9 @@ impl Machine {
         member: &Member,
         reply: &mut PacketBuilder,
     ) {
-        let (instance, generation, addr) = (member.boot, member.generation, member.addr);
+        let instance = member.boot;
+        let generation = member.generation;
+        let addr = member.addr;
         if (generation, instance) > (self.local_member.generation, self.local_member.boot) {
             if self.join.duplicate_check.is_none() && !self.join.superseded {
                 self.join.duplicate_check = Some(DuplicateCheck {
@@ -190,7 +193,8 @@ impl Machine {
     fn ping_duplicate(&mut self) {
         let Some(duplicate) = &mut self.join.duplicate_check else { return };
         duplicate.attempts_remaining = duplicate.attempts_remaining.saturating_sub(1);
-        let (addr, instance) = (duplicate.addr, duplicate.instance);
+        let addr = duplicate.addr;
+        let instance = duplicate.instance;
         self.ping(instance, addr, PingPurpose::Discovery);
         self.identify_over_tcp(addr);
         self.set_timer_after(TimerKey::DuplicateCheck, DUPLICATE_CHECK_INTERVAL);
@@ -248,10 +252,12 @@ impl Machine {
             return self.actions.push_back(Action::Left);
         }
         leaving.attempts = leaving.attempts.saturating_add(1);
-        let (attempts, to) = (leaving.attempts, leaving.unacknowledged.clone());
+        let attempts = leaving.attempts;
+        let to = leaving.unacknowledged.clone();
         for instance in to {
             let Some(known) = self.members.get(instance) else { continue };
-            let (addr, tcp_only) = (known.member.addr, known.is_tcp_only());
+            let addr = known.member.addr;
+            let tcp_only = known.is_tcp_only();
             if !tcp_only {
                 self.ping(instance, addr, PingPurpose::Leave);
             }

@@ -2,7 +2,8 @@
 
 /// Returns approximately 1,000 · log10(n), rounded down, or 0 if `n` is 0.
 pub(super) fn log10_milli(n: usize) -> u32 {
-    let (mut rest, mut whole) = (n, 0);
+    let mut rest = n;
+    let mut whole = 0;
     while rest >= 10_000 {
         rest /= 10;
         whole += 1_000;

@@ -131,7 +131,8 @@ impl Members {
 
     /// Replaces the record of a known member, and updates the lists of live and dead members.
     fn update_record(&mut self, now: Instant, member: Member) {
-        let (instance, state) = (member.boot, member.state);
+        let instance = member.boot;
+        let state = member.state;
         let Some(known) = self.entries.get_mut(instance) else { return };
         let before = core::mem::replace(&mut known.member, member).state;
         self.change_serial += 1;
@@ -185,7 +186,8 @@ impl Members {
 
     /// Stores `member` as the tombstone of its node ID, evicting the oldest tombstone if necessary.
     fn add_tombstone(&mut self, member: Member) {
-        let (id, instance) = (member.id.clone(), member.boot);
+        let id = member.id.clone();
+        let instance = member.boot;
         match self.tombstones.insert(id.clone(), member) {
             Some(old) => drop(self.tombstone_ids.remove(&old.boot)),
             None => self.tombstone_order.push_back(id.clone()),

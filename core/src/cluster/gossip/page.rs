@@ -58,7 +58,8 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
         if let Some(last) = rest.last_mut() {
             *last &= !HIGH_BIT;
         }
-        let (next, before) = (rest.first(), name.get(shared));
+        let next = rest.first();
+        let before = name.get(shared);
         // The first byte after the shared prefix must be greater than the previous name's byte at
         // that position, if any. This ensures that names increase and the prefix is maximal.
         if shared > name.len() || next <= before {

@@ -166,7 +166,8 @@ impl Machine {
         for at in (1..order.len()).rev() {
             order.swap(at, random_index(&mut self.rng, at + 1));
         }
-        (self.probes.order, self.probes.next) = (order, 0);
+        self.probes.order = order;
+        self.probes.next = 0;
     }
 
     /// Starts a probe of a live member, unless one is in progress or the probe limit is reached.
@@ -260,7 +261,8 @@ impl Machine {
         }
         let tcp_ping = self.ping_over_tcp(target, addr);
         if let Some(probe) = self.probes.active.get_mut(&target) {
-            (probe.relay_count, probe.tcp_ping) = (helpers.len(), tcp_ping);
+            probe.relay_count = helpers.len();
+            probe.tcp_ping = tcp_ping;
         }
     }
 

@@ -49,8 +49,10 @@ pub(super) struct Entry {
 impl Default for Replicas {
     fn default() -> Self {
         let entries_max = FetchLimits::ENTRIES;
-        let (lagging, retries_exhausted) = (BTreeSet::new(), BTreeSet::new());
-        let (fetches, queued_fetches) = (BTreeMap::new(), BTreeMap::new());
+        let lagging = BTreeSet::new();
+        let retries_exhausted = BTreeSet::new();
+        let fetches = BTreeMap::new();
+        let queued_fetches = BTreeMap::new();
         Self {
             entries_max,
             all: Table::default(),
@@ -134,7 +136,9 @@ impl Replicas {
     /// Returns a request for the missing log entries (`Want`) of each replica that is behind. Skips
     /// replicas that already have an outstanding request or a snapshot fetch.
     pub(super) fn missing_ops_requests(&mut self, now: Instant, within: Duration) -> Vec<Message> {
-        let (fetches, waiting, all) = (&self.fetches, &self.queued_fetches, &mut self.all);
+        let fetches = &self.fetches;
+        let waiting = &self.queued_fetches;
+        let all = &mut self.all;
         let ops = |instance: &&InstanceId| {
             !fetches.contains_key(*instance) && !waiting.contains_key(*instance)
         };
@@ -186,7 +190,8 @@ impl Machine {
         }
         if entry.replica.head() > before {
             // The replica advanced, so the next request for log entries may be sent immediately.
-            (entry.request_deadline, entry.stalled_retries) = (None, 0);
+            entry.request_deadline = None;
+            entry.stalled_retries = 0;
             self.replica_advanced(instance, before, changes);
             // The log entries applied without a gap, so a snapshot is unnecessary. Cancel the
             // snapshot fetch, unless the entries came from the node that serves that snapshot.
@@ -264,7 +269,8 @@ impl Machine {
             if entry.stalled_retries > STALLED_RETRIES_MAX || entry.retries > RETRIES_MAX {
                 // Stop retrying, even if the log has grown meanwhile. The advertised sequence
                 // number may have been wrong. If it was correct, a peer will advertise it again.
-                (entry.stalled_retries, entry.retries) = (0, 0);
+                entry.stalled_retries = 0;
+                entry.retries = 0;
                 self.replicas.lagging.remove(&instance);
                 self.replicas.retries_exhausted.insert(instance);
             }
@@ -300,13 +306,16 @@ impl Machine {
         };
         let mut messages = Vec::new();
         let mut part: Vec<Op> = Vec::new();
-        let (mut first, mut size, mut left) = (after + 1, 0, bytes);
+        let mut first = after + 1;
+        let mut size = 0;
+        let mut left = bytes;
         for (seq, op) in ops {
             let cost = op.wire_bytes();
             if size + cost > OPS_BYTES {
                 let ops = core::mem::take(&mut part);
                 messages.push(Message::Ops { boot: instance, first, ops });
-                (first, size) = (seq, 0);
+                first = seq;
+                size = 0;
             }
             let Some(rest) = left.checked_sub(cost) else { break };
             left = rest;
@@ -377,7 +386,8 @@ mod tests {
         };
         let mut machine = Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         machine.replicas.entries_max = 10;
-        let (instance, id) = (InstanceId(2), NodeId::parse(b"node-2").unwrap());
+        let instance = InstanceId(2);
+        let id = NodeId::parse(b"node-2").unwrap();
         machine.merge_member(&Member { boot: instance, id, ..machine.local_member.clone() });
         for first in 1..100 {
             let mut reply = machine.start_packet(instance, None);

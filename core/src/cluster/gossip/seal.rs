@@ -75,7 +75,8 @@ impl Seal {
         for chunk in nonce.chunks_exact_mut(8).take(NONCE_PREFIX_BYTES / 8) {
             chunk.copy_from_slice(&rng.next_u64().to_be_bytes());
         }
-        let (keyring, cluster) = (keyring.clone(), String::from(cluster));
+        let keyring = keyring.clone();
+        let cluster = String::from(cluster);
         Some(Self {
             keyring,
             cluster,
@@ -115,7 +116,8 @@ impl Seal {
     pub fn open(&mut self, datagram: &[u8]) -> Result<Opened, DecryptError> {
         let strange = DecryptError::Strange { anyone: !datagram.starts_with(&[SEALED, 1]) };
         let (target, nonce, sealed) = split_datagram(datagram).ok_or(strange)?;
-        let (prefix, count) = (nonce_prefix(&nonce), nonce_counter(&nonce));
+        let prefix = nonce_prefix(&nonce);
+        let count = nonce_counter(&nonce);
         if !self.replay_windows.is_new(prefix, count) {
             return Err(DecryptError::Replayed);
         }

@@ -32,7 +32,8 @@ impl Machine {
         }
         let Some(replica) = self.directory(instance) else { return };
         let page = replica.page(after, PAGE_BYTES.min(reply.free_bytes().saturating_sub(64)));
-        let (head, last) = (page.head, page.last);
+        let head = page.head;
+        let last = page.last;
         self.append(reply, &Message::Page { boot: instance, head, last, entries: page.entries });
     }
 

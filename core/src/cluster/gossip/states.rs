@@ -40,7 +40,8 @@ impl Machine {
     fn handle_stale_alive(&mut self, from: Source, member: &Member, reply: &mut PacketBuilder) {
         let Some(stored) = self.members.stored_record(member) else { return };
         let refused = member.state.is_live() && stored.rank() > member.rank();
-        let (own, same) = (from.instance == member.boot, stored.boot == member.boot);
+        let own = from.instance == member.boot;
+        let same = stored.boot == member.boot;
         if refused && own && !same {
             // The sender's clock moved backward, or another process uses its node ID. Send it the
             // record that takes precedence, so that it can determine which is the case.
@@ -110,7 +111,8 @@ impl Machine {
         reply: &mut PacketBuilder,
     ) {
         let Some(stored) = self.members.record_of_instance(instance) else { return };
-        let (stored, state) = (stored.incarnation, stored.state);
+        let state = stored.state;
+        let stored = stored.incarnation;
         if !state.is_live() && stored >= incarnation {
             let by = if state == State::Left { instance } else { self.local_member.boot };
             self.append(
@@ -224,7 +226,9 @@ impl Machine {
     /// Records that the node `by` suspects a member of having failed. This starts a suspicion or
     /// confirms an existing one.
     fn record_suspicion(&mut self, instance: InstanceId, incarnation: u64, by: InstanceId) {
-        let (now, size, unit) = (self.now(), self.cluster_size(), self.settings.pace.probe);
+        let now = self.now();
+        let size = self.cluster_size();
+        let unit = self.settings.pace.probe;
         if !self.members.is_live(instance) {
             // The member is recorded as dead or departed. Only the member itself raises its
             // incarnation number, so a suspicion with a higher number proves that it was alive more

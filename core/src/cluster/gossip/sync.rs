@@ -59,7 +59,8 @@ impl Machine {
             return None;
         }
         self.last_sync_id += 1;
-        let (ask, to) = (QueryId(self.last_sync_id), packet.to);
+        let ask = QueryId(self.last_sync_id);
+        let to = packet.to;
         self.pending_syncs
             .insert(ask, PendingSync { peer: to, addr, purpose, sent_at: self.now() });
         self.set_timer_after(TimerKey::SyncTimeout(ask), self.settings.pace.consult);

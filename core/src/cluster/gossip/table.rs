@@ -83,12 +83,14 @@ impl<V> Table<V> {
         let all = self.index.as_slice();
         let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > instance);
         let guess = self.estimate_index(instance);
-        let (mut from, mut step) = (guess, 1);
+        let mut from = guess;
+        let mut step = 1;
         while from > 0 && is_above(from) {
             from = from.saturating_sub(step);
             step *= 2;
         }
-        let (mut to, mut step) = (guess + 1, 1);
+        let mut to = guess + 1;
+        let mut step = 1;
         while !is_above(to) {
             to += step;
             step *= 2;

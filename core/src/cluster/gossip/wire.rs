@@ -363,13 +363,15 @@ impl Message {
                 let scope = known.ok_or(Malformed)?;
                 let mut heads = Vec::new();
                 while !from.is_empty() {
-                    let (instance, incarnation) = (read_instance_id(from)?, read_counter(from)?);
+                    let instance = read_instance_id(from)?;
+                    let incarnation = read_counter(from)?;
                     heads.push(Head { boot: instance, incarnation, head: read_counter(from)? });
                 }
                 Self::Heads { scope, heads }
             }
             10 => {
-                let (instance, first) = (read_instance_id(from)?, read_counter(from)?);
+                let instance = read_instance_id(from)?;
+                let first = read_counter(from)?;
                 let ops = read_ops(from)?;
                 let end = first.saturating_add(varint::to_u64(ops.len()));
                 if first == 0 || end > COUNTER_MAX {

@@ -43,7 +43,9 @@ impl EvictionPlan {
             all.iter().map(|usage| usage.cost_at_capacity(limit)).sum::<usize>()
         };
         let share = fair_share(owners.iter().map(|all| cost(all, CAPACITY_MAX)).collect(), budget);
-        let (mut plan, mut total, mut largest) = (Self::default(), 0, BinaryHeap::new());
+        let mut plan = Self::default();
+        let mut total = 0;
+        let mut largest = BinaryHeap::new();
         let mut candidates = Vec::new();
         for all in owners {
             let mut capacity = CAPACITY_MAX;

@@ -108,7 +108,8 @@ impl Log {
     pub(super) fn encode(&self) -> Vec<u8> {
         let nodes: BTreeSet<_> = self.entries.iter().map(|entry| entry.node).collect();
         let agents: BTreeSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
-        let (nodes, agents) = (Vec::from_iter(nodes), Vec::from_iter(agents));
+        let nodes = Vec::from_iter(nodes);
+        let agents = Vec::from_iter(agents);
         let mut out = Writer::new();
         out.write_varint(self.trimmed_until);
         out.write_count(self.notification.iter().len());
@@ -136,13 +137,13 @@ impl Log {
 
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let mut from = Reader::new(value)?;
-        let (horizon, notification) =
-            (from.read_varint()?, from.read_list(Notification::decode)?.pop());
+        let horizon = from.read_varint()?;
+        let notification = from.read_list(Notification::decode)?.pop();
         let nodes = from.read_list(|from| from.id().map(InstanceId))?;
         let agents = from.read_list(|from| Agent::decode(from).map(Arc::new))?;
         let entries = from.read_list(|from| {
-            let (node, agent) =
-                (*from.read_indexed(&nodes)?, Arc::clone(from.read_indexed(&agents)?));
+            let node = *from.read_indexed(&nodes)?;
+            let agent = Arc::clone(from.read_indexed(&agents)?);
             Entry::decode(from, node, agent)
         })?;
         Some(Self {
@@ -170,8 +171,11 @@ impl Agent {
     }
 
     fn decode(from: &mut Reader<'_>) -> Option<Self> {
-        let (instance, address) = (from.id()?, from.read_address()?);
-        let (name, version, subject) = (from.read_text()?, from.read_text()?, from.read_text()?);
+        let instance = from.id()?;
+        let address = from.read_address()?;
+        let name = from.read_text()?;
+        let version = from.read_text()?;
+        let subject = from.read_text()?;
         Some(Self { instance, address, name, version, subject })
     }
 }
@@ -223,8 +227,9 @@ impl Entry {
 
     fn decode(from: &mut Reader<'_>, node: InstanceId, agent: Arc<Agent>) -> Option<Self> {
         let kind = *Kind::ALL.get(usize::from(from.read_u8()?))?;
-        let (serial, revision, count) =
-            (from.read_varint()?, from.read_varint()?, from.read_varint()?);
+        let serial = from.read_varint()?;
+        let revision = from.read_varint()?;
+        let count = from.read_varint()?;
         let first_started_at: Millis = from.read_varint()?;
         let last = first_started_at + from.read_varint()?;
         let end = from.read_varint()?.checked_sub(1).map(|length| last + length);

@@ -24,8 +24,10 @@ impl Agent {
 
     /// Describes an agent. Long texts are truncated.
     pub fn new(instance: Option<u64>, address: IpAddr, identity: &Identity, subject: &str) -> Self {
-        let (name, version) = (truncated(&identity.id), truncated(&identity.agent));
-        let (address, subject) = (address.to_canonical(), truncated(subject));
+        let name = truncated(&identity.id);
+        let version = truncated(&identity.agent);
+        let address = address.to_canonical();
+        let subject = truncated(subject);
         let hash = || fnv1a(format!("{address} {name} {version} {subject}").as_bytes()) & !1;
         let instance = instance.map_or_else(hash, |instance| instance | 1);
         Self { instance, address, name, version, subject }

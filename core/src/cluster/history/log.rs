@@ -87,7 +87,8 @@ impl Log {
                     before.cause == latest.cause && is_short_before(before, latest.first_started_at)
                 }))
         {
-            (latest.agent, latest.end) = (Arc::clone(agent), None);
+            latest.agent = Arc::clone(agent);
+            latest.end = None;
             return latest.record_repetition(by.now);
         }
         self.entries.push(by.new_entry(kind, Arc::clone(agent)));
@@ -103,14 +104,16 @@ impl Log {
     ) {
         let Some(entry) = self.find_open(by, kind, instance) else { return };
         let end = Some(by.now.max(entry.last_started_at));
-        (entry.revision, entry.token) = (entry.revision + 1, None);
+        entry.revision += 1;
+        entry.token = None;
         if entry.count == 1 || entry.cause == cause {
-            (entry.end, entry.cause) = (end, cause);
+            entry.end = end;
+            entry.cause = cause;
         } else {
             // The earlier repetitions keep their own cause.
             entry.end = Some(entry.last_started_at);
-            let (first_started_at, new) =
-                (entry.last_started_at, by.new_entry(kind, Arc::clone(&entry.agent)));
+            let first_started_at = entry.last_started_at;
+            let new = by.new_entry(kind, Arc::clone(&entry.agent));
             self.entries.push(Entry {
                 first_started_at,
                 last_started_at: first_started_at,
@@ -129,7 +132,8 @@ impl Log {
         token: Option<TokenTimes>,
     ) {
         if let Some(entry) = self.find_open(by, Kind::Tunnel, agent.instance) {
-            (entry.agent, entry.token) = (Arc::clone(agent), token);
+            entry.agent = Arc::clone(agent);
+            entry.token = token;
             entry.revision += 1;
         }
     }
@@ -159,7 +163,8 @@ impl Log {
         };
         if let Some(entry) = self.entries.iter_mut().find(is_same) {
             entry.record_repetition(by.now);
-            (entry.agent, entry.end) = (Arc::new(agent), Some(entry.last_started_at));
+            entry.agent = Arc::new(agent);
+            entry.end = Some(entry.last_started_at);
             return true;
         }
         let entry = by.new_entry(Kind::Refused, Arc::new(agent));
@@ -185,10 +190,12 @@ impl Log {
                 outage.add(cause, count);
             }
             entry.record_repetition(start);
-            (entry.end, entry.errors) = (Some(by.now.max(entry.last_started_at)), outage.errors);
+            entry.end = Some(by.now.max(entry.last_started_at));
+            entry.errors = outage.errors;
         } else {
             let entry = by.new_entry(Kind::Outage, Arc::clone(agent));
-            let (end, errors) = (Some(by.now), outage.errors);
+            let end = Some(by.now);
+            let errors = outage.errors;
             self.entries.push(Entry {
                 first_started_at: start,
                 last_started_at: start,
@@ -263,7 +270,8 @@ pub(super) enum MissingChanges {
 impl Entry {
     fn record_repetition(&mut self, at: Millis) {
         self.last_started_at = self.last_started_at.max(at);
-        (self.count, self.revision) = (self.count + 1, self.revision + 1);
+        self.count += 1;
+        self.revision += 1;
     }
 }
 

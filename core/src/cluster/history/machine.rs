@@ -202,7 +202,8 @@ impl History {
 
     /// Moves the estimate of the wall-clock time into the second that the driver reports.
     fn set_unix_time(&mut self, unix_time: UnixTime) {
-        let (now, second) = (self.now(), unix_time.as_unix() * 1_000);
+        let now = self.now();
+        let second = unix_time.as_unix() * 1_000;
         let elapsed = now.unix - self.clock_origin;
         self.clock_origin = now.unix.clamp(second, second + 999).saturating_sub(elapsed);
         if second > now.unix + millis(self.sweep_interval()) {
@@ -275,7 +276,8 @@ impl History {
         }
         let tunnels = self.tunnels.get_mut(endpoint)?;
         let tunnel = tunnels.iter_mut().find(|tunnel| tunnel.target == target)?;
-        let (instance, mut cause) = (tunnel.instance, None);
+        let instance = tunnel.instance;
+        let mut cause = None;
         match change {
             TunnelChange::Opened(agent, token, outage) => {
                 let agent = Arc::new(agent);
@@ -302,8 +304,8 @@ impl History {
         if tunnels.is_empty() {
             self.tunnels.remove(endpoint);
         }
-        let (agent, cause) =
-            (log.connected_agent(by, instance)?, cause.filter(|_| state.is_none()));
+        let agent = log.connected_agent(by, instance)?;
+        let cause = cause.filter(|_| state.is_none());
         for (kind, is_open) in [
             (EntryKind::Paused, state == Some(AgentState::Paused)),
             (EntryKind::Unhealthy, state == Some(AgentState::Unhealthy)),
@@ -319,7 +321,8 @@ impl History {
     }
 
     fn store_log(&mut self, endpoint: &EndpointId, log: Log, is_repeat: bool) {
-        let (now, urgency) = (self.now(), if is_repeat { Urgency::Low } else { Urgency::High });
+        let now = self.now();
+        let urgency = if is_repeat { Urgency::Low } else { Urgency::High };
         self.store.put(now, &self.nodes, endpoint, log, urgency);
         if !self.tunnels.is_empty() {
             self.set_timer(Timer::WriteInstance, self.heartbeat_interval());
@@ -364,7 +367,8 @@ impl History {
     }
 
     fn receive_record(&mut self, record: Record) -> Option<()> {
-        let (now, expires) = (self.now(), record.expires.as_unix() * 1_000);
+        let now = self.now();
+        let expires = record.expires.as_unix() * 1_000;
         // An empty value is an eviction.
         let value = record.value.filter(|value| value.is_empty() || expires > now.unix)?;
         if record.kind != Kind::NODE_HISTORY {
@@ -406,7 +410,8 @@ impl History {
     }
 
     fn on_timer(&mut self, timer: Timer) {
-        let (now, me) = (self.now(), self.nodes.local_id());
+        let now = self.now();
+        let me = self.nodes.local_id();
         match timer {
             Timer::WriteInstance => {
                 self.nodes.local.last_seen = now.unix;

@@ -206,8 +206,8 @@ impl Store {
     ) -> (Arc<[u8]>, Millis, bool) {
         // The record of an evicted endpoint is empty and has expired, which frees its space.
         let Some(slot) = self.slots.get(endpoint) else { return (Arc::default(), now.unix, true) };
-        let (mut log, capacity) =
-            (Log::decode(&slot.value).unwrap_or_default(), self.capacity(endpoint));
+        let mut log = Log::decode(&slot.value).unwrap_or_default();
+        let capacity = self.capacity(endpoint);
         let count = log.entries.len();
         log.trim(nodes, self.retention_cutoff(now), capacity);
         let is_changed = slot.is_changed || log.entries.len() < count;
@@ -219,7 +219,8 @@ impl Store {
             (Arc::clone(&slot.value), slot.expires)
         };
         let slot = self.set(endpoint, Arc::clone(&value), &log, expires);
-        (slot.excess_bytes, slot.is_changed) = (value.len().saturating_sub(capacity), false);
+        slot.excess_bytes = value.len().saturating_sub(capacity);
+        slot.is_changed = false;
         slot.next_write = Some(now.instant + WRITE_INTERVAL);
         (value, expires, is_changed)
     }
@@ -261,7 +262,8 @@ impl Store {
         for endpoint in plan.to_evict.iter().chain(&plan.to_shorten) {
             self.dirty.add(endpoint, now.instant);
         }
-        (self.reduced_capacities, self.cost_after_sweep) = (plan.capacities, self.cost);
+        self.reduced_capacities = plan.capacities;
+        self.cost_after_sweep = self.cost;
         plan.to_evict
     }
 
@@ -324,9 +326,11 @@ impl Store {
         self.cost -= self.slots.get(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
         let slot = self.slots.entry(endpoint.clone()).or_default();
         if slot.value != value {
-            (slot.summary, slot.excess_bytes) = (Summary::from_log(log), 0);
+            slot.summary = Summary::from_log(log);
+            slot.excess_bytes = 0;
         }
-        (slot.value, slot.expires) = (value, expires);
+        slot.value = value;
+        slot.expires = expires;
         slot
     }
 

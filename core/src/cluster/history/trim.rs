@@ -14,7 +14,8 @@ impl Log {
     /// Drops the entries that ended before `oldest`, and then those that exceed `capacity` bytes.
     /// Open entries have a limit of their own.
     pub(super) fn trim(&mut self, nodes: &Nodes, oldest: Millis, capacity: usize) {
-        let (mut open, mut closed) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut closed = Vec::new();
         for entry in core::mem::take(&mut self.entries) {
             match nodes.end_of(&entry) {
                 None => open.push(entry),
@@ -24,7 +25,8 @@ impl Log {
         }
         open.sort_unstable_by_key(|entry| (entry.first_started_at, entry.key()));
         // An entry pays for its node and its agent unless an earlier entry has them too.
-        let (mut known_nodes, mut known_agents) = (BTreeSet::new(), BTreeSet::new());
+        let mut known_nodes = BTreeSet::new();
+        let mut known_agents = BTreeSet::new();
         let mut size = |entry: &Entry| {
             let node = if known_nodes.insert(entry.node) { 8 } else { 0 };
             let is_new = known_agents.insert(Arc::clone(&entry.agent));
@@ -67,7 +69,8 @@ fn round_robin<'a, K: Ord>(
     entries: &'a [(Millis, Entry)],
     group: impl Fn(&'a Agent) -> K,
 ) -> Vec<usize> {
-    let (mut counts, mut order) = (BTreeMap::new(), Vec::with_capacity(entries.len()));
+    let mut counts = BTreeMap::new();
+    let mut order = Vec::with_capacity(entries.len());
     for (age, (_, entry)) in entries.iter().enumerate() {
         // Refusals must not displace the entry that explains why the agent left.
         let key = (group(&entry.agent), entry.kind == Kind::Tunnel);

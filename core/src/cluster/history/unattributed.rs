@@ -27,8 +27,9 @@ pub struct UnattributedFailure {
 impl UnattributedFailure {
     /// Describes a failed connection from `address` to the upstream port or the proxy port.
     pub fn new(address: IpAddr, cause: Cause, on_proxy_port: bool) -> Self {
-        let (address, server_name, subject) =
-            (address.to_canonical(), String::new(), String::new());
+        let address = address.to_canonical();
+        let server_name = String::new();
+        let subject = String::new();
         Self { address, cause, on_proxy_port, tls_alert: 0, server_name, endpoint: None, subject }
     }
 

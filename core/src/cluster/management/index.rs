@@ -21,8 +21,12 @@ pub struct Index {
 impl Index {
     /// Creates an empty index. `requires_tokens` is whether the proxy port verifies tokens.
     pub fn new(requires_tokens: bool) -> Self {
-        let (registry, domains, ports) = Default::default();
-        Self { registry, domains, ports, requires_tokens }
+        Self {
+            registry: Registry::default(),
+            domains: DomainIndex::default(),
+            ports: PortIndex::default(),
+            requires_tokens,
+        }
     }
 
     /// Applies a record that has changed.

@@ -105,7 +105,8 @@ impl Reservation {
         });
         let target = target.filter(|target| target.tcp || target.udp);
         let conflict = target.is_none() && (had_targets || self.conflict || other.conflict);
-        let (used, name_epoch) = (self.used || other.used, self.name_epoch.min(other.name_epoch));
+        let used = self.used || other.used;
+        let name_epoch = self.name_epoch.min(other.name_epoch);
         let is_deleted = target.is_none() && !conflict;
         let merged = Self { name_epoch, used, target, conflict, ..self };
         if is_deleted { merged.without_target() } else { Some(PublicPort::Reserved(merged)) }

@@ -118,7 +118,8 @@ impl PortIndex {
     }
 
     fn update_registry(&self, number: u16, registry: &mut Registry) {
-        let (key, new) = (key(number), self.open_port(number, registry));
+        let key = key(number);
+        let new = self.open_port(number, registry);
         let old = registry.ports.get(&key).cloned();
         for (port, is_open) in [(&old, false), (&new, true)] {
             let Some(OpenPort { endpoint, .. }) = port else { continue };

@@ -327,7 +327,8 @@ impl Machine {
             let (later, earlier) =
                 if record.supersedes(own) { (&record, own) } else { (own, &record) };
             let value = Some((self.options.reconcile)(later, earlier)?.into());
-            let (version, expires) = (later.version + 1, later.expires.max(earlier.expires));
+            let version = later.version + 1;
+            let expires = later.expires.max(earlier.expires);
             Some(Record { version, expires, value, ..later.clone() })
         });
         merged
@@ -399,7 +400,8 @@ impl Machine {
         {
             cost += record.cost();
             if cost > PAGE_COST_MAX {
-                (page.up_to_sequence, page.last) = (sequence - 1, false);
+                page.up_to_sequence = sequence - 1;
+                page.last = false;
                 break;
             }
             page.records.push(record.clone());

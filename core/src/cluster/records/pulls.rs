@@ -63,7 +63,8 @@ impl Peer {
     }
 
     fn advance(&mut self, page: &Page) {
-        (self.failures, self.retry_at) = (0, None);
+        self.failures = 0;
+        self.retry_at = None;
         if let PriorityPass::After(_) = self.priority_pass {
             self.priority_pass = if page.last {
                 PriorityPass::Done
@@ -72,7 +73,8 @@ impl Peer {
             };
             return;
         }
-        (self.cursor, self.has_more) = (page.up_to_sequence, !page.last);
+        self.cursor = page.up_to_sequence;
+        self.has_more = !page.last;
         self.synced |= page.last;
         if page.last {
             self.priority_pass = PriorityPass::NotStarted;
@@ -207,8 +209,9 @@ impl Pulls {
                 || self.recent_local_digests.contains(&peer.summary.digest);
             if has_nothing_new && !self.sources.contains(instance) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
-                (peer.synced, peer.has_more, peer.priority_pass) =
-                    (true, false, PriorityPass::NotStarted);
+                peer.synced = true;
+                peer.has_more = false;
+                peer.priority_pass = PriorityPass::NotStarted;
                 return false;
             }
             // Prefer reliable peers, then the shortest transfer, which continues one in progress.
@@ -227,7 +230,9 @@ impl Pulls {
             return None;
         }
         let peer = self.peers.get(&instance)?;
-        let (summary, retry_at, request) = (peer.summary, peer.retry_at, peer.request(instance));
+        let summary = peer.summary;
+        let retry_at = peer.retry_at;
+        let request = peer.request(instance);
         // Peers with the same digest have the same records, so ask only one unless it is slow.
         let same = self.in_flight.values().filter(|pull| pull.summary.digest == summary.digest);
         let start = same.map(|pull| pull.hedge_at).chain(retry_at).max();

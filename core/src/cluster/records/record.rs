@@ -111,8 +111,9 @@ impl Record {
 
     fn decode(from: &mut Cursor<'_>) -> Result<Self, Malformed> {
         let kind = Kind::new(from.read_u8()?).ok_or(Malformed)?;
-        let (key, version, expires) =
-            (from.read_length_prefixed()?.into(), from.read_varint()?, from.read_varint()?);
+        let key = from.read_length_prefixed()?.into();
+        let version = from.read_varint()?;
+        let expires = from.read_varint()?;
         let value =
             if from.read_bool()? { Some(from.read_length_prefixed()?.into()) } else { None };
         let record = Self { kind, key, version, expires: UnixTime::from_unix(expires), value };

@@ -40,13 +40,11 @@ pub(super) enum MergeResult {
 
 impl Set {
     pub(super) fn new(share_secrets: bool, max_bytes_per_kind: usize) -> Self {
-        let (log, kinds) = (BTreeMap::new(), BTreeMap::new());
-        let (audit, summary) = Default::default();
         Self {
-            by_sequence: log,
-            kinds,
-            audit_budgets: audit,
-            summary,
+            by_sequence: BTreeMap::new(),
+            kinds: BTreeMap::new(),
+            audit_budgets: AuditBudgets::default(),
+            summary: Summary::default(),
             share_secrets,
             max_bytes_per_kind,
         }
@@ -101,7 +99,8 @@ impl Set {
         unix_time: UnixTime,
         limit: usize,
     ) -> MergeResult {
-        let (kind, key) = (record.kind, &record.key);
+        let kind = record.kind;
+        let key = &record.key;
         if self.get(kind, key).is_some_and(|old| !record.supersedes(old)) {
             return MergeResult::Unchanged;
         }

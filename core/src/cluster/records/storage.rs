@@ -92,7 +92,8 @@ impl Storage {
         // is obsolete keeps the amortized cost of a change constant.
         let replace = self.failures > 0 || self.cost > 2 * set.total_cost() + COMPACTION_SLACK;
         if replace {
-            (self.submitted_sequence, self.cost) = (0, 0);
+            self.submitted_sequence = 0;
+            self.cost = 0;
         }
         let records: Vec<Record> =
             set.changed_after(self.submitted_sequence).map(|(_, record)| record.clone()).collect();
@@ -107,7 +108,8 @@ impl Storage {
         debug_assert!(self.writing_since.is_some(), "no write is in flight");
         self.writing_since = None;
         if success {
-            (self.durable_sequence, self.failures) = (self.submitted_sequence, 0);
+            self.durable_sequence = self.submitted_sequence;
+            self.failures = 0;
         } else {
             self.retry_at = Some(now + BACKOFF.delay(self.failures));
             self.failures = self.failures.saturating_add(1);

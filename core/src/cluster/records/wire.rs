@@ -130,8 +130,8 @@ impl WriteLockRequest {
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (to, after_sequence, mut rest) = decode_header(WRITE_LOCK_TAG, body)?;
-        let (from, ticket) =
-            (InstanceId(u64::from_be_bytes(rest.read_array()?)), rest.read_varint()?);
+        let from = InstanceId(u64::from_be_bytes(rest.read_array()?));
+        let ticket = rest.read_varint()?;
         rest.finish()?;
         Ok(Self { from, ticket, to, after_sequence })
     }

@@ -187,7 +187,8 @@ impl AcmeClient {
         let (wanted, unfit) = self.names.certificate_specs(&self.snapshot);
         self.actions
             .extend(unfit.difference(&self.skipped_hosts).cloned().map(Action::HostSkipped));
-        (self.certificate_specs, self.skipped_hosts) = (wanted, unfit);
+        self.certificate_specs = wanted;
+        self.skipped_hosts = unfit;
         self.serve_challenges();
         self.handle(now, Input::WantedCertificates(self.certificate_specs.clone()));
     }

@@ -144,7 +144,8 @@ impl AdminConnection {
 
     fn send_reply(&mut self, (head, bytes): Reply) {
         let now = self.clock.now();
-        (self.has_responded, self.state) = (true, State::Idle);
+        self.has_responded = true;
+        self.state = State::Idle;
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
     }

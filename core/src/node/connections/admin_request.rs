@@ -74,7 +74,8 @@ impl IncomingRequest {
         admission: &Admission,
         unix_time: Option<UnixTime>,
     ) -> NextStep {
-        let (head, is_admin) = (&self.request.head, self.port == Port::Admin);
+        let head = &self.request.head;
+        let is_admin = self.port == Port::Admin;
         let route = route(head, unix_time);
         // Probes are exempt, because some load balancers send a name of their own as `Host`.
         let is_probe = matches!(route, Ok(Route::Health | Route::Ready { .. }));
@@ -162,7 +163,8 @@ impl IncomingRequest {
         caller: Caller,
         unix_time: Option<UnixTime>,
     ) -> NextStep {
-        let (head, is_tenant) = (&self.request.head, caller.tenant().is_some());
+        let head = &self.request.head;
+        let is_tenant = caller.tenant().is_some();
         if is_tenant {
             self.body_max = TENANT_BODY_MAX_BYTES;
         }

@@ -94,10 +94,8 @@ impl Access {
     pub(in crate::node) fn user_digest(&self) -> String {
         let Grant { id, subject, name, .. } = self.grant();
         let owner = if name.is_empty() { id } else { subject };
-        let (issuer, owner) = (
-            self.grant().subject_namespace(),
-            owner.as_ref().map_or("", |owner| owner.split_issuer().0),
-        );
+        let issuer = self.grant().subject_namespace();
+        let owner = owner.as_ref().map_or("", |owner| owner.split_issuer().0);
         // A long `owner` ends in a hash that does not resist collisions, so `name` is included.
         HEXLOWER
             .encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split_issuer().0)))
@@ -302,7 +300,8 @@ mod tests {
     use crate::access::auth::principal::Role;
 
     fn access(lasts: u64) -> Access {
-        let (lasts, leeway) = (Duration::from_secs(lasts), Duration::from_mins(1));
+        let lasts = Duration::from_secs(lasts);
+        let leeway = Duration::from_mins(1);
         let grant = Grant { lasts, leeway, ..Grant::default() };
         Access::new(Instant::ZERO, Arc::new(Principal::new(Role::User, grant)))
     }

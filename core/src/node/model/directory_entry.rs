@@ -108,7 +108,8 @@ impl DirectoryEntry {
 
     /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name.
     pub fn decode(Op { endpoint, weight }: Op) -> Option<Self> {
-        let (key, index) = (RouteKey::decode(endpoint), usize::from(weight).checked_sub(1));
+        let key = RouteKey::decode(endpoint);
+        let index = usize::from(weight).checked_sub(1);
         let name = key.id.as_str();
         let after = |prefix| name.strip_prefix(prefix)?.parse().ok().map(ShortKey);
         Some(if key.id.is_public() || key.protocol != Protocol::Http {
@@ -186,8 +187,8 @@ mod tests {
     fn entries_round_trip_through_their_released_encoding() {
         let [http, tcp]: [RouteKey; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
         let protection = |level| Entry::Protection(ShortKey::from_route_key(&http), level);
-        let (summary, records) =
-            (Summary { sequence: 1, digest: 0xab }, "~records.0000000000000001.00000000000000ab");
+        let summary = Summary { sequence: 1, digest: 0xab };
+        let records = "~records.0000000000000001.00000000000000ab";
         let revoked = "~.s.694a5880.f4865700.ci";
         let revocation = Revocation::read(&revoked.parse().unwrap()).unwrap();
         for (entry, name, weight) in [

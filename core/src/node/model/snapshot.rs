@@ -119,7 +119,8 @@ impl Snapshot {
 
     /// Returns whether other names may need automatic certificates than with `before`.
     pub(in crate::node) fn changes_certificate_names(&self, before: &Self) -> bool {
-        let (new, old) = (&self.registry, &before.registry);
+        let new = &self.registry;
+        let old = &before.registry;
         // An endpoint's own rule can override the passthrough of its pattern.
         let is_exception =
             |key| new.passthrough_rules.get(&[owning_tenant(key), "-*"].concat()).is_some();

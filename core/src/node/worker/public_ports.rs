@@ -52,7 +52,8 @@ impl PublicPorts {
     /// Requests the changes that lead from the registry `before` to `registry`.
     pub(super) fn update(&mut self, before: &Registry, registry: &Registry) {
         for key in registry.ports.changes_since(&before.ports) {
-            let (old, new) = (before.ports.get(key), registry.ports.get(key));
+            let old = before.ports.get(key);
+            let new = registry.ports.get(key);
             let Some(number) = old.or(new).map(|port| port.number) else { continue };
             for protocol in [Protocol::Tcp, Protocol::Udp] {
                 let target = endpoint(new, protocol);

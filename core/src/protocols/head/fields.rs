@@ -224,7 +224,8 @@ impl Fields {
 
     #[inline(always)]
     fn lines_named(&self, name: &str) -> impl Iterator<Item = &Line> {
-        let (name, index) = (name.as_bytes(), KnownName::lookup(name.as_bytes()).index());
+        let name = name.as_bytes();
+        let index = KnownName::lookup(name).index();
         let may_be = self.bloom_filter & bloom_bit(index, name.len()) != 0;
         let mut rest = may_be.then(|| self.shared.lines.iter());
         core::iter::from_fn(move || self.find(rest.as_mut()?, index, name))
@@ -445,7 +446,8 @@ fn eq_ignore_case(one: &[u8], other: &[u8]) -> bool {
 /// Compares eight bytes, ignoring the case of ASCII letters (SWAR: SIMD within a register).
 fn word_eq_ignore_case(one: [u8; 8], other: [u8; 8]) -> bool {
     let each = |byte| u64::from_ne_bytes([byte; 8]);
-    let (one, other) = (u64::from_ne_bytes(one), u64::from_ne_bytes(other));
+    let one = u64::from_ne_bytes(one);
+    let other = u64::from_ne_bytes(other);
     let lower = one & each(0x7f) | each(0x20);
     // Sets the top bit of each byte that is at least `byte`. No carry crosses a byte boundary.
     let from = |byte: u8| lower + each(0x80 - byte);
@@ -476,7 +478,8 @@ mod tests {
         for (len, at) in [(3, 1), (4, 0), (7, 6), (8, 0), (11, 10), (17, 8)] {
             for [one, other] in (0..=u16::MAX).map(u16::to_be_bytes) {
                 let [mut a, mut b] = [*b"Transfer-Encoding", *b"tRANSFER-encoding"];
-                (a[at], b[at]) = (one, other);
+                a[at] = one;
+                b[at] = other;
                 assert_eq!(same_name(&a[..len], &b[..len]), one.eq_ignore_ascii_case(&other));
             }
         }

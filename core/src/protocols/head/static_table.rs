@@ -103,11 +103,14 @@ struct NameTables {
 #[expect(clippy::indexing_slicing, reason = "errors here occur at compile time")]
 #[expect(clippy::as_conversions, reason = "`From` is not const")]
 static TABLES: NameTables = {
-    let (mut slots, mut spellings, mut end_to_end) = ([0; 1024], [None; 256], [false; 256]);
+    let mut slots = [0; 1024];
+    let mut spellings = [None; 256];
+    let mut end_to_end = [false; 256];
     let mut index = 0_u8;
     while (index as usize) < NAMES.len() {
         let (lower, usual) = NAMES[index as usize];
-        let (lower, usual) = (lower.as_bytes(), usual.as_bytes());
+        let lower = lower.as_bytes();
+        let usual = usual.as_bytes();
         index += 1;
         assert!(slots[perfect_hash(lower)] == 0, "hash collision: change the multiplier in `slot`");
         slots[perfect_hash(lower)] = index;

@@ -170,7 +170,8 @@ impl ChunkedDecoder {
     fn read_payload_end(&mut self, input: &mut BytesMut) -> Result<Option<Stage>, ParseError> {
         let expected: &[u8] = if self.partial.is_empty() { b"\r\n" } else { b"\n" };
         let count = expected.len().min(input.len());
-        let (come, due) = (input.get(..count), expected.get(..count));
+        let come = input.get(..count);
+        let due = expected.get(..count);
         if come != due {
             return Err(ParseError::Malformed);
         }
@@ -395,8 +396,10 @@ fn coalesce_chunk(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     if last == 0 || joined > COPY_MAX {
         return false;
     }
-    let (before, after) = (ChunkSizeLine::new(last), ChunkSizeLine::new(joined));
-    let (before, after) = (before.bytes(), after.bytes());
+    let before = ChunkSizeLine::new(last);
+    let after = ChunkSizeLine::new(joined);
+    let before = before.bytes();
+    let after = after.bytes();
     out.rewrite_tail(before.len() + last + 2, |tail, start| {
         tail.truncate(tail.len() - 2);
         if after.len() > before.len() {

@@ -335,7 +335,8 @@ impl Machine {
         };
         head.fields.retain(|name, _| !rules::resembles_framing_header(name));
         stream.has_final_response = true;
-        (stream.read_timeout, stream.read_wait_start) = (stall, now);
+        stream.read_timeout = stall;
+        stream.read_wait_start = now;
         stream.duplex = !stream.outgoing.is_forwarded() && rules::accepts_request_body(&head);
         stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed(SHORT_BODY_CAUSE))?;
         self.conn.actions.push_back(Action::Response { stream: id, head, end });

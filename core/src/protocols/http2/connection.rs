@@ -322,8 +322,8 @@ impl<A: CommonAction> Connection<A> {
             let Some(stream) = self.streams.get_mut(&mark.stream) else { continue };
             stream.send_progress = stream.send_progress.max(SendProgress::Partial);
             if mark.ends_stream {
-                (stream.send_progress, stream.read_wait_start) =
-                    (SendProgress::Sent, self.clock.now());
+                stream.send_progress = SendProgress::Sent;
+                stream.read_wait_start = self.clock.now();
             }
             if mark.body_bytes > 0 {
                 if stream.linger_timeout.is_none() {

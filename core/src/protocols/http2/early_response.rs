@@ -106,8 +106,9 @@ impl<A: CommonAction> Connection<A> {
     fn linger(&mut self, id: StreamId, span: Duration) {
         if let Some(stream) = self.streams.get_mut(&id) {
             let now = self.clock.now();
-            (stream.linger_timeout, stream.read_wait_start, stream.write_wait_start) =
-                (Some(span), now, now);
+            stream.linger_timeout = Some(span);
+            stream.read_wait_start = now;
+            stream.write_wait_start = now;
             self.schedule_stream_timeout(id);
         }
     }

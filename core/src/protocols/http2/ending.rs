@@ -116,7 +116,8 @@ impl<A: CommonAction> Connection<A> {
         }
         // Determine which requests the peer may have received. Frames in the outbox will still be
         // sent, unless the connection is closed.
-        let (dropped, sealed) = (self.is_closed(), self.sender.committed_streams());
+        let dropped = self.is_closed();
+        let sealed = self.sender.committed_streams();
         let missing = self.streams.iter().filter(|(_, stream)| missing(stream));
         let missing = missing.map(|(id, stream)| {
             (*id, !dropped || stream.send_progress != SendProgress::Unsent || sealed.contains(id))

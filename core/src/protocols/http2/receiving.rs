@@ -315,7 +315,8 @@ impl<A: CommonAction> Connection<A> {
         if head.stream == 0 {
             return Err(ErrorCode::Protocol);
         }
-        let (mut padding, mut self_dependent) = (0, false);
+        let mut padding = 0;
+        let mut self_dependent = false;
         if head.has_flag(PADDED) {
             padding = usize::from(*payload.first().ok_or(ErrorCode::FrameSize)?);
             payload.advance(1);

@@ -79,7 +79,8 @@ impl Sender {
         while let Some(part) = parts.next() {
             flags |= if parts.peek().is_none() { END_HEADERS } else { 0 };
             frame::put(&mut self.outbox, kind, flags, stream, part);
-            (kind, flags) = (Kind::Continuation, 0);
+            kind = Kind::Continuation;
+            flags = 0;
         }
         self.push_marker(stream, 0, end);
         if self.header_block.capacity() > BLOCK_CAPACITY_MAX {

@@ -241,7 +241,8 @@ impl Machine {
     fn read(&mut self) {
         while let Some(Event { stream, section, end }) = self.conn.next_event() {
             let known = self.conn.live_stream(stream).is_some();
-            let (is_head, is_grpc) = (section.is_head_request(), section.is_grpc());
+            let is_head = section.is_head_request();
+            let is_grpc = section.is_grpc();
             let taken = if known {
                 self.conn.on_trailers(stream, section, end)
             } else {
@@ -262,8 +263,9 @@ impl Machine {
                         let window = self.conn.initial_receive_window();
                         let stream =
                             self.conn.open_stream(stream, IncomingBody::new(window, None, end));
-                        (stream.is_head_request, stream.is_grpc, stream.refused) =
-                            (is_head, is_grpc, true);
+                        stream.is_head_request = is_head;
+                        stream.is_grpc = is_grpc;
+                        stream.refused = true;
                     }
                     self.refuse(stream, reason);
                     if self.conn.charge_reset_budget().is_err() {
@@ -299,8 +301,8 @@ impl Machine {
         }
         let line = section.check_request(end).inspect_err(|error| {
             if let ParseError::Malformed(cause) = *error {
-                let (header, request) =
-                    (section.invalid_field_name(), Some(section.describe_request()));
+                let header = section.invalid_field_name();
+                let request = Some(section.describe_request());
                 conn.malformed_requests.push(Violation { stream: id, cause, header, request });
             }
         })?;

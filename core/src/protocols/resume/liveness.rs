@@ -53,7 +53,9 @@ impl Liveness {
         if let Some(at) = self.last_ping_at {
             self.on_round_trip(now, now.since(at));
         }
-        (self.suspension, self.is_ticket_confirmed, self.last_received_at) = (None, true, now);
+        self.suspension = None;
+        self.is_ticket_confirmed = true;
+        self.last_received_at = now;
         let ping_at = now + IDLE_PING_DELAY;
         (self.next_ping_at, self.last_ping_at, self.silence_deadline) = match self.role {
             Role::Forwarder => (Some(ping_at), None, None),
@@ -83,7 +85,8 @@ impl Liveness {
 
     /// Requires a prompt answer, because earlier delays may have belonged to another network.
     pub(super) fn probe(&mut self, now: Instant) {
-        (self.peak_delay, self.last_ping_at) = ((Duration::ZERO, now), None);
+        self.peak_delay = (Duration::ZERO, now);
+        self.last_ping_at = None;
         self.silence_deadline = self.silence_deadline.map(|at| at.min(now + PING_TIMEOUT));
         self.schedule_ping_by(now);
     }
@@ -126,8 +129,8 @@ impl Liveness {
         }
         let pings = self.next_ping_at.take_if(|at| *at <= now).is_some();
         if pings {
-            (self.last_ping_at, self.silence_deadline) =
-                (Some(now), Some(now + PING_TIMEOUT + self.timeout_margin()));
+            self.silence_deadline = Some(now + PING_TIMEOUT + self.timeout_margin());
+            self.last_ping_at = Some(now);
         }
         pings
     }
@@ -165,7 +168,8 @@ impl Liveness {
         let expires_at = (since + total).max(now + self.timeout.min(RECONNECT_TIME_MIN));
         let is_handover = self.suspension.is_some_and(|suspension| suspension.is_handover);
         self.suspension = Some(Suspension { since, expires_at, is_handover });
-        (self.next_ping_at, self.silence_deadline) = (None, None);
+        self.next_ping_at = None;
+        self.silence_deadline = None;
     }
 }
 

@@ -45,7 +45,8 @@ impl Receiver {
 
     /// Withdraws the credit of a call that has ended.
     pub(super) fn withdraw_credit(&mut self) {
-        (self.credit, self.written_since_ack) = (0, 0);
+        self.credit = 0;
+        self.written_since_ack = 0;
         self.reservation.set_buffer_size(self.unwritten_bytes);
     }
 
@@ -96,7 +97,9 @@ impl Receiver {
             self.credit += more;
         }
         self.reservation.set_buffer_size(self.credit + self.unwritten_bytes);
-        (self.received_since_ack, self.written_since_ack, self.ack_at) = (0, 0, None);
+        self.received_since_ack = 0;
+        self.written_since_ack = 0;
+        self.ack_at = None;
     }
 
     pub(super) const fn ack_at(&self) -> Option<Instant> {

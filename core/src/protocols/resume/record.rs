@@ -80,8 +80,8 @@ impl Reader {
         }
         let [kind, value @ ..] = self.header;
         let value = u32::from_be_bytes(value);
-        (self.header_bytes_read, self.payload_remaining) =
-            (0, if kind == DATA { to_usize(value.into()) } else { 0 });
+        self.header_bytes_read = 0;
+        self.payload_remaining = if kind == DATA { to_usize(value.into()) } else { 0 };
         self.is_pinned_to_call |= (kind, value) == (RELEASE, RELEASE_VALUE_PIN);
         (count, Item::Header(kind, value))
     }

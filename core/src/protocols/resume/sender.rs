@@ -54,7 +54,8 @@ impl Sender {
             self.unsent.push(bytes);
         }
         if end {
-            (self.fin, self.read_credit) = (SignalState::Queued, 0);
+            self.fin = SignalState::Queued;
+            self.read_credit = 0;
         }
     }
 

@@ -183,7 +183,8 @@ fn put_name(out: &mut BytesMut, key: u64, name: &str) {
 
 fn parse_range(value: &[u8]) -> Result<(u64, u64), Reason> {
     let mut cursor = Cursor::new(value);
-    let (min, max) = (cursor.read_varint()?, cursor.read_varint()?);
+    let min = cursor.read_varint()?;
+    let max = cursor.read_varint()?;
     cursor.finish()?;
     if min <= max { Ok((min, max)) } else { Err(Reason::BadFrame) }
 }

@@ -417,7 +417,8 @@ impl<T: Copy> Machine<T> {
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word: event });
             }
         }
-        (self.local_calls.open, self.remote_calls.open) = (0, 0);
+        self.local_calls.open = 0;
+        self.remote_calls.open = 0;
         self.sender.clear();
         self.reader.shrink();
         self.actions.push_back(Action::Closed(reason));

@@ -140,7 +140,8 @@ impl<T: Copy> Machine<T> {
     /// Emits a reset for a call, unless the call's last event has already been emitted.
     pub(super) fn deliver_reset(&mut self, id: StreamId, reset: Reset) {
         if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_detached()) {
-            let (tag, event) = (stream.tag, StreamEvent::Reset(reset));
+            let tag = stream.tag;
+            let event = StreamEvent::Reset(reset);
             self.actions.push_back(Action::Said { stream: id, tag, word: event });
         }
     }

@@ -308,7 +308,8 @@ impl<T: Copy> Machine<T> {
     }
 
     fn on_urls(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        let (mut cursor, mut urls) = (Cursor::new(payload), Vec::new());
+        let mut cursor = Cursor::new(payload);
+        let mut urls = Vec::new();
         while !cursor.is_empty() {
             let url = Some(cursor.read_length_prefixed()?).filter(|url| valid_target(url));
             urls.push(String::from_utf8_lossy(url.ok_or(Reason::BadFrame)?).into_owned());

@@ -472,7 +472,8 @@ impl Stream {
             self.shutdown = Shutdown::Aborted;
             self.actions.retain(|action| *action != Action::Finish);
         }
-        (self.state, self.framing) = (State::Closed, Framing::Raw(Outbox::new()));
+        self.state = State::Closed;
+        self.framing = Framing::Raw(Outbox::new());
         self.input = BytesMut::new();
         self.actions.push_back(Action::Closed);
     }

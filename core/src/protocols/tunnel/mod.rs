@@ -311,7 +311,8 @@ impl<T: Copy> Machine<T> {
     /// while a Pong is waiting to be sent, because the Pong needs the outbox to shrink to
     /// `outbox_bytes`.
     fn queued_data_max(&self) -> usize {
-        let (budget, usual) = (self.send_budget.limit(), self.rpc.limits.outbox_bytes);
+        let budget = self.send_budget.limit();
+        let usual = self.rpc.limits.outbox_bytes;
         let fast = budget > BUDGET_DEFAULT && !self.ws.has_pending_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }

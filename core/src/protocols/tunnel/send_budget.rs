@@ -48,7 +48,8 @@ impl SendBudget {
             let periods = span.as_millis() / MEASUREMENT_PERIOD.as_millis();
             self.previous_throughput =
                 self.bytes_written / u32::try_from(periods).unwrap_or(u32::MAX);
-            (self.period_start, self.bytes_written) = (now, 0);
+            self.period_start = now;
+            self.bytes_written = 0;
         }
         self.bytes_written = self.bytes_written.saturating_add(count);
         if to_ticks(now).wrapping_sub(self.waiting_since) >= BLOCKED_AFTER_TICKS {

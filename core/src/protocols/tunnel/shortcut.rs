@@ -23,8 +23,8 @@ impl ShortcutHeader {
     /// Parses the shortcut header. Returns `None` if it is missing or malformed.
     pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
         let mut words = fields.get(HEADER_NAME)?.splitn(3, |byte| *byte == b' ');
-        let (entry_node, owning_node) =
-            (parse_instance_id(words.next()?)?, parse_instance_id(words.next()?)?);
+        let entry_node = parse_instance_id(words.next()?)?;
+        let owning_node = parse_instance_id(words.next()?)?;
         let splice = words.next();
         let fits = entry_node != owning_node && matches!(splice, None | Some(b"splice"));
         fits.then_some(Self { entry_node, owning_node, allows_splice: splice.is_some() })

@@ -134,7 +134,8 @@ impl Flows {
     /// Returns the next encoded datagrams of a flow.
     pub fn read(&mut self, now: Instant, conn: ConnId) -> Option<BytesMut> {
         let queue = &mut self.open.get_mut(conn)?.queue;
-        let (before, bytes) = (queue.memory_usage(), queue.pop(now, &mut self.drops));
+        let before = queue.memory_usage();
+        let bytes = queue.pop(now, &mut self.drops);
         self.queue_memory.0 -= before - queue.memory_usage();
         bytes
     }

@@ -37,8 +37,8 @@ mod tests {
 
     #[test]
     fn masking_key_sequence_continues_after_shrinking() {
-        let (mut masks, mut rng) =
-            (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).into_rng());
+        let mut masks = MaskingKeys::new(Seed::from_u64(1));
+        let mut rng = Seed::from_u64(1).into_rng();
         for at in 0..1_000 {
             assert_eq!(masks.next(), rng.next_u32().to_le_bytes());
             if at % 101 < 3 {

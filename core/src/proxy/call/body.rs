@@ -240,7 +240,8 @@ mod tests {
     #[test]
     fn small_queued_chunk_does_not_pin_the_read_buffer() {
         for credit in 0..=3 {
-            let (mut body, mut read) = (Body::new(false, None), BytesMut::with_capacity(1 << 16));
+            let mut body = Body::new(false, None);
+            let mut read = BytesMut::with_capacity(1 << 16);
             read.extend_from_slice(b"abc");
             body.add_credit(credit);
             body.forward(read.split(), false);
@@ -255,7 +256,8 @@ mod tests {
             let mut few = || crate::basics::varint::to_usize(rng.below(4));
             let [mut one, mut other] = [(); 2].map(|()| Body::new(false, (seed < 50).then_some(4)));
             for byte in 0..=5 {
-                let (credit, piece) = (few(), BytesMut::from(&[byte; 3][..few()]));
+                let credit = few();
+                let piece = BytesMut::from(&[byte; 3][..few()]);
                 assert_eq!(one.add_credit(credit), other.add_credit(credit));
                 other.push(piece.clone(), byte == 5);
                 assert_eq!(one.forward(piece, byte == 5), other.next_event());

@@ -133,7 +133,9 @@ impl Record {
 
     /// Returns the metrics of a call that finished at `now`.
     pub(crate) fn outcome(&self, now: Instant, stalls: u64) -> Outcome {
-        let (status, reason, time_to_headers) = (self.status, self.failure(), self.time_to_headers);
+        let status = self.status;
+        let reason = self.failure();
+        let time_to_headers = self.time_to_headers;
         let bytes = (self.bytes_in, self.bytes_out);
         Outcome {
             status,

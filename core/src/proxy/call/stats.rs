@@ -143,7 +143,8 @@ impl Call {
             });
             sample.service_4xx = has_response && (400..500).contains(&self.record.status);
         }
-        let (received, sent) = (self.record.bytes_in, self.record.bytes_out);
+        let received = self.record.bytes_in;
+        let sent = self.record.bytes_out;
         let before = core::mem::replace(&mut self.stats.reported.bytes, (received, sent));
         sample.bytes = (received.saturating_sub(before.0), sent.saturating_sub(before.1));
         sample.billing = self.billing(has_ended);
@@ -232,7 +233,8 @@ impl Call {
 
     #[cold]
     fn trace(&self, now: Instant, slow_threshold: Option<Duration>) -> Trace {
-        let (record, trail) = (&self.record, &self.stats);
+        let record = &self.record;
+        let trail = &self.stats;
         let method = record.method.as_ref().map(http::Method::as_str);
         let attempts = trail.earlier_attempts.iter().chain(&trail.attempt);
         Trace {

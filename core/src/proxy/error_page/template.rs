@@ -42,13 +42,16 @@ impl ErrorPage {
         if text.len() > Self::BYTES_MAX {
             return Err(InvalidTemplate::TooLarge);
         }
-        let (mut rest, mut line, mut count) = (text, 1, 0);
+        let mut rest = text;
+        let mut line = 1;
+        let mut count = 0;
         while let Some((before, name, after)) = split_at_placeholder(rest) {
             line += before.matches('\n').count();
             if !PLACEHOLDER_NAMES.contains(&name) {
                 return Err(InvalidTemplate::UnknownPlaceholder(line, name.into()));
             }
-            (rest, count) = (after, count + 1);
+            rest = after;
+            count += 1;
         }
         if count > PLACEHOLDERS_MAX {
             return Err(InvalidTemplate::TooManyPlaceholders);
@@ -68,7 +71,8 @@ impl ErrorPage {
         values: [&dyn Display; PLACEHOLDER_NAMES.len()],
         html: &str,
     ) -> String {
-        let (mut page, mut rest) = (String::with_capacity(self.0.len() + 256), &*self.0);
+        let mut page = String::with_capacity(self.0.len() + 256);
+        let mut rest = &*self.0;
         while let Some((before, name, after)) = split_at_placeholder(rest) {
             page.push_str(before);
             for (_, value) in

@@ -59,7 +59,8 @@ impl Activity {
     pub(super) fn new(series: &Series, now: u64, window: u64, open: u64, waiting: u64) -> Self {
         let mut activity = Self { open, waiting, ..Self::default() };
         let steps: Vec<_> = series.steps().filter(|(step, _)| step + window >= now).collect();
-        let (mut sum, mut latest) = (Counts::default(), None);
+        let mut sum = Counts::default();
+        let mut latest = None;
         for (step, bytes) in steps.into_iter().rev() {
             let age = now.saturating_sub(step);
             if sum.requests() == 0 {
@@ -101,7 +102,8 @@ impl Activity {
         }
         // What one node saw long before the other's latest requests is outdated.
         if self.latest.is_empty() || other.age.saturating_add(DIAGNOSIS_LOOKBACK_STEPS) < self.age {
-            (self.latest, self.age) = (other.latest, other.age);
+            self.latest = other.latest;
+            self.age = other.age;
             self.have_errors_stopped = other.have_errors_stopped;
         } else if other.age <= self.age.saturating_add(DIAGNOSIS_LOOKBACK_STEPS) {
             self.latest.add(&other.latest);
@@ -230,8 +232,8 @@ impl Activity {
             let percent = percent(failed, latest.requests());
             diagnosis.text = format!("{text} ({percent}% of requests{when})");
         } else if state == State::Slow {
-            let (percent, waiting) =
-                (percent(self.slow_count(&latest), self.sample_count(&latest)), self.waiting);
+            let percent = percent(self.slow_count(&latest), self.sample_count(&latest));
+            let waiting = self.waiting;
             let when = if waiting > 0 { format!(", {waiting} still waiting") } else { when };
             diagnosis.text = format!("{text} ({percent}% of requests{when})");
         }

@@ -131,7 +131,8 @@ impl Counts {
     /// bucket. The 100th percentile is exact. Returns `None` if there are no samples.
     pub(crate) fn percentile(&self, percent: u64) -> Option<u64> {
         let mut rank = self.latency_samples().saturating_mul(percent).div_ceil(100).max(1);
-        let (max, mut lower) = (self.get(LATENCY_MAX), 0);
+        let max = self.get(LATENCY_MAX);
+        let mut lower = 0;
         for (count, upper) in
             self.latency_buckets().zip(LATENCY_BUCKET_BOUNDS.into_iter().chain([u64::MAX]))
         {
@@ -139,7 +140,8 @@ impl Counts {
             if rank <= count {
                 return Some(lower + (upper - lower).saturating_mul(rank) / count);
             }
-            (rank, lower) = (rank - count, upper);
+            rank -= count;
+            lower = upper;
         }
         None
     }
@@ -308,11 +310,14 @@ mod tests {
 
     #[test]
     fn counters_merge_identically_in_binary_and_sparse_form() {
-        let (mut one, other) = (with_latencies([5, 70_000]), with_latencies([900]));
+        let mut one = with_latencies([5, 70_000]);
+        let other = with_latencies([900]);
         for reason in Reason::ALL {
             one.add_sample(&Sample { cause: Some(Cause::Pico(reason)), ..Sample::default() });
         }
-        let (mut bytes, mut sparse, mut decoded) = (Vec::new(), one.to_sparse(), other.clone());
+        let mut bytes = Vec::new();
+        let mut sparse = one.to_sparse();
+        let mut decoded = other.clone();
         one.encode(&mut bytes);
         decoded.add_encoded(&bytes);
         sparse.add(&other.to_sparse());

@@ -18,7 +18,8 @@ pub(super) struct Series {
 impl Series {
     /// Adds `counts` to a step, or to the newest step if that is later.
     pub(super) fn add(&mut self, step: u64, counts: &Counts) {
-        let (mut sum, mut step) = (counts.clone(), step);
+        let mut sum = counts.clone();
+        let mut step = step;
         match self.newest() {
             Some((newest, bytes)) if newest >= step => {
                 sum.add_encoded(bytes);

@@ -148,7 +148,8 @@ impl Store {
         was_served: impl Fn(&RouteKey) -> bool,
     ) {
         let step = self.step_at(batch.at);
-        let (mut total, mut unknown) = (Reading::default(), Counts::default());
+        let mut total = Reading::default();
+        let mut unknown = Counts::default();
         for mut reading in batch.readings {
             let is_known = |key: &RouteKey| {
                 reading.routed
@@ -218,8 +219,10 @@ impl Store {
     /// Frees the data that has expired, for a limited number of endpoints at a time.
     pub(crate) fn tick(&mut self, now: Instant) {
         let Some((_, after)) = self.next_cleanup.take_if(|(due, _)| *due <= now) else { return };
-        let (step, from) = (self.step_at(now), after.map_or(Bound::Unbounded, Bound::Excluded));
-        let (mut idle, mut last) = (Vec::new(), None);
+        let step = self.step_at(now);
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut idle = Vec::new();
+        let mut last = None;
         let slice = self.endpoints.range((from, Bound::Unbounded)).take(CLEANUP_BATCH_SIZE);
         let slice: Vec<_> = slice.map(|(endpoint, _)| endpoint.clone()).collect();
         for (count, endpoint) in (1..).zip(&slice) {
@@ -283,7 +286,8 @@ impl Store {
             .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
             .map(|(_, entry)| entry);
         let own = tenant.name.map(|_| Entry::sum(entries));
-        let (sum, step) = (own.as_ref().unwrap_or(&self.total), self.step_at(now));
+        let sum = own.as_ref().unwrap_or(&self.total);
+        let step = self.step_at(now);
         (sum.activity(step, window), sum.steps_by_age(step))
     }
 
@@ -340,7 +344,8 @@ impl Store {
 
 impl Entry {
     fn sum<'a>(entries: impl Iterator<Item = &'a Self>) -> Self {
-        let (mut sum, mut steps) = (Self::default(), BTreeMap::<u64, Counts>::new());
+        let mut sum = Self::default();
+        let mut steps = BTreeMap::<u64, Counts>::new();
         for entry in entries {
             sum.open_calls = sum.open_calls.saturating_add(entry.open_calls);
             for (step, bytes) in entry.series.steps() {
@@ -369,7 +374,8 @@ impl Entry {
             self.successes = self.successes.saturating_add(counts.latency_samples());
         }
         let add = |score: u64, more: u64| score.saturating_add(more.saturating_mul(SCORE_UNIT));
-        let (old, (received, sent)) = (self.scores_at(step), counts.bytes());
+        let old = self.scores_at(step);
+        let (received, sent) = counts.bytes();
         let micros = u64::try_from(counts.latency_sum().as_micros()).unwrap_or(u64::MAX);
         self.scores = Scores {
             requests: add(old.requests, counts.requests()),

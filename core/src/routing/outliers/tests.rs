@@ -81,7 +81,8 @@ fn probes_back_off_and_one_success_restores_the_target() {
 fn only_one_probe_is_in_flight_and_an_old_success_does_not_count() {
     let mut rig = Rig::new(2);
     (0..50).for_each(|_| _ = rig.call(PAUSE, first_fails));
-    let (endpoint, target) = (rig.endpoint.clone(), rig.group[0]);
+    let endpoint = rig.endpoint.clone();
+    let target = rig.group[0];
     rig.outliers.record(rig.now, &endpoint, target, AttemptKind::Regular, AttemptOutcome::Success);
     assert_eq!(rig.ranks()[0], Rank::Ejected);
     rig.now = rig.now + BACKOFF_MIN;

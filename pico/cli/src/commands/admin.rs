@@ -110,8 +110,10 @@ impl Session {
         let ((host, port), prefix, secure) = parse_url(&target.url)?;
         let mut client = Client::new::<P>();
         client.tls = target.tls;
-        (client.timeout, client.body_max) = (RESPONSE_TIMEOUT, RESPONSE_BYTES_MAX);
-        (client.redirects_max, client.use_proxy) = (0, false);
+        client.timeout = RESPONSE_TIMEOUT;
+        client.body_max = RESPONSE_BYTES_MAX;
+        client.redirects_max = 0;
+        client.use_proxy = false;
         let hint = match &target.source {
             UrlSource::FlagOrDefault | UrlSource::ProfileWithoutAdmin(..) => {
                 "check --url and that the node is running".into()
@@ -139,7 +141,8 @@ impl Session {
 
     /// Makes requests use an HTTP proxy, as an agent with this `connect.proxy-url` does.
     pub(super) fn use_proxy(&mut self, url: ProxyUrl) {
-        (self.client.use_proxy, self.client.proxy_url) = (true, url);
+        self.client.use_proxy = true;
+        self.client.proxy_url = url;
     }
 
     /// Makes requests to `host` use these addresses instead of the system's DNS server.

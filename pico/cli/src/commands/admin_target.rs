@@ -181,7 +181,8 @@ fn warn_if_config_ignored(Refusal(why): &Refusal) {
 
 impl Default for AdminTarget {
     fn default() -> Self {
-        let (url, tls) = ("http://127.0.0.1:8003".into(), ClientTls::default());
+        let url = "http://127.0.0.1:8003".into();
+        let tls = ClientTls::default();
         Self { url, credentials: Credentials::None, tls, source: UrlSource::FlagOrDefault }
     }
 }

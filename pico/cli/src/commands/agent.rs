@@ -163,7 +163,8 @@ fn limit_tunnels_to_descriptors(settings: &mut Settings) -> Result<(), Refusal> 
 /// Returns the curl arguments that reach the endpoints, if the server appears to use the default
 /// ports. Assumes that the proxy port uses TLS if the upstream port does.
 fn curl_target(agent: &Agent) -> Option<String> {
-    let (defaults, server) = (Server::default(), &agent.settings.server);
+    let defaults = Server::default();
+    let server = &agent.settings.server;
     if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
         return None;
     }

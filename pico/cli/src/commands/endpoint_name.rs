@@ -25,7 +25,8 @@ pub(super) fn random(token: Option<&str>) -> io::Result<String> {
 /// Generates a random name that no service uses. Returns `None` if the token allows only fixed
 /// names.
 pub(super) fn temporary(token: Option<&str>) -> io::Result<Option<String>> {
-    let (words, patterns) = (random_words()?, allowed_patterns(token));
+    let words = random_words()?;
+    let patterns = allowed_patterns(token);
     let pattern = patterns.iter().find(|pattern| !pattern.is_single());
     let name = pattern.map(|pattern| pattern.as_str().replace('*', &words));
     Ok(name.or(patterns.is_empty().then_some(words)))
@@ -118,7 +119,8 @@ pub(super) fn resolve_requested(token: Option<&str>, name: &str) -> Result<Strin
         let id = name.parse::<EndpointId>().ok().filter(|_| name.split('.').all(is_label));
         id.ok_or_else(|| invalid(name))
     };
-    let (id, patterns) = (check(name)?, allowed_patterns(token));
+    let id = check(name)?;
+    let patterns = allowed_patterns(token);
     let id = match patterns.iter().find(|pattern| !pattern.is_single()) {
         Some(first) if !patterns.iter().any(|pattern| pattern.fits(&id)) => {
             check(&first.as_str().replace('*', name))?
@@ -159,7 +161,8 @@ fn encode_proquint(bits: u16) -> String {
         let place = usize::from(bits >> shift) % letters.len();
         char::from(letters.as_bytes()[place])
     };
-    let (consonants, vowels) = ("bdfghjklmnprstvz", "aiou");
+    let consonants = "bdfghjklmnprstvz";
+    let vowels = "aiou";
     [(consonants, 12), (vowels, 10), (consonants, 6), (vowels, 4), (consonants, 0)]
         .map(|(letters, shift)| letter(letters, shift))
         .iter()
@@ -191,7 +194,8 @@ mod tests {
             random(Some(&token.unwrap())).unwrap()
         };
         assert_eq!(generated(&["Shop", "other"]), "shop");
-        let (name, plain) = (generated(&["team-*-dev"]), generated(&["*"]));
+        let name = generated(&["team-*-dev"]);
+        let plain = generated(&["*"]);
         assert_eq!(name.len(), plain.len() + "team--dev".len());
         assert!(name.starts_with("team-") && name.ends_with("-dev"), "{name}");
         for other in [generated(&[]), random(Some("secret")).unwrap()] {
@@ -207,8 +211,8 @@ mod tests {
     #[test]
     fn a_stable_name_depends_only_on_the_user_and_the_service() {
         let name = |token: &str, protocol, addr| stable(Some(token), &service_key(protocol, addr));
-        let (alice, renewed) =
-            (token(1, "alice", &["alice", "alice-*"]), token(2, "alice", &["*"]));
+        let alice = token(1, "alice", &["alice", "alice-*"]);
+        let renewed = token(2, "alice", &["*"]);
         for addr in ["3000", ":3000", "localhost:3000", "http://127.0.0.1:3000", "[::1]:3000"] {
             assert_eq!(name(&alice, "http", addr), "alice-0ff2");
             assert_eq!(name(&renewed, "http", addr), "alice-0ff2");

@@ -79,7 +79,8 @@ impl Invite {
     fn parse(Fields(fields): Fields) -> Option<Self> {
         let mut invite = Self::default();
         for (tag, value) in fields {
-            let (profile, text) = (&mut invite.profile, || String::from_utf8(value.clone()).ok());
+            let profile = &mut invite.profile;
+            let text = || String::from_utf8(value.clone()).ok();
             match tag {
                 URL_TAG => profile.url = text()?,
                 TOKEN_TAG => profile.token = Some(text()?),

@@ -63,7 +63,8 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(at) =
         token_expiry(profile).filter(|at| *at <= Clock::unix_now() && credential.is_none())
     {
-        let (at, fix) = (Clock::utc(at).unwrap_or_default(), "ask for a new invite");
+        let at = Clock::utc(at).unwrap_or_default();
+        let fix = "ask for a new invite";
         return Err(Refusal(format!("the token expired at {at}; {fix}")).into());
     }
     let name = matches.get_one::<String>(NAME_ARG).cloned();
@@ -214,7 +215,8 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
 
 /// Reads lines from the terminal until they form an invite, or until a line is empty.
 fn read_pasted_invite() -> Result<Invite, String> {
-    let (mut text, mut question) = (String::new(), "Paste the invite: ");
+    let mut text = String::new();
+    let mut question = "Paste the invite: ";
     loop {
         let line = log::prompt(question).map_err(|why| why.to_string())?;
         text = format!("{text}\n{line}");

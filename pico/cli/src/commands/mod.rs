@@ -297,7 +297,8 @@ fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
 /// Describes an error about an argument that looks like a secret, which clap would repeat.
 fn redacted_error_message(error: &clap::Error) -> Option<String> {
     let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-    let (argument, value) = (text(ContextKind::InvalidArg), text(ContextKind::InvalidValue));
+    let argument = text(ContextKind::InvalidArg);
+    let value = text(ContextKind::InvalidValue);
     // The shell splits a wrapped invite into arguments that cannot be recognized on their own.
     let has_invite = std::env::args_os().any(|word| contains_invite(&word.to_string_lossy()));
     let is_secret = |text: &str| {
@@ -344,7 +345,8 @@ fn subcommand_before_flag<'a>(flag: &str, pico: &'a Command) -> &'a Command {
 
 /// Returns the names of the subcommands at the start of the command line, and the last subcommand.
 fn invoked_subcommands(pico: &Command) -> (Vec<&str>, &Command) {
-    let (mut path, mut command) = (Vec::new(), pico);
+    let mut path = Vec::new();
+    let mut command = pico;
     for word in std::env::args_os().skip(1) {
         let Some(next) = command.find_subcommand(word) else { break };
         path.push(next.get_name());

@@ -35,7 +35,8 @@ pub(super) fn is_public(ip: IpAddr) -> bool {
 fn stable_address(source: Ipv6Addr, table: &str) -> Option<Ipv6Addr> {
     let parse = |line: &str| {
         let mut fields = line.split_whitespace().map(|hex| u128::from_str_radix(hex, 16).ok());
-        let (bits, flags) = (fields.next()??, fields.nth(3)??);
+        let bits = fields.next()??;
+        let flags = fields.nth(3)??;
         let is_usable = flags & TEMPORARY_ADDRESS_FLAG == 0 && bits >> 64 == source.to_bits() >> 64;
         is_usable.then_some(Ipv6Addr::from_bits(bits))
     };

@@ -94,7 +94,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             longer duration, or omit --lasts";
         return Err(Refusal(why.into()).into());
     }
-    let (mut session, mut result) = (Session::open::<P>(matches)?, Ok(()));
+    let mut session = Session::open::<P>(matches)?;
+    let mut result = Ok(());
     // A failure for one token of an invite must not leave the other token valid.
     for target in &targets {
         result = result.and(match removal {
@@ -154,7 +155,8 @@ impl<'a> Target<'a> {
         if issuer.is_some_and(|issuer| issuer != "*" && issuer != actual) {
             return Err(Refusal("--issuer: the token has another issuer (iss)".into()));
         }
-        let (name, mut issuer) = (auth::token_id(&claims, text.as_bytes()), issuer.cloned());
+        let name = auth::token_id(&claims, text.as_bytes());
+        let mut issuer = issuer.cloned();
         // Another issuer can use the same `jti`.
         if actual != "-" && !actual.is_empty() && claims.contains_key("jti") {
             issuer.get_or_insert_with(|| actual.to_owned());

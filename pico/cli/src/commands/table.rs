@@ -126,7 +126,8 @@ pub(crate) fn format_key_values(lines: &[(&str, String)], width: Option<usize>) 
 
 /// Wraps a line at `most` columns and indents the continuation lines by `indent`.
 pub(crate) fn wrap_indented(line: &str, indent: usize, most: usize) -> String {
-    let (mut text, mut end) = (String::new(), 0);
+    let mut text = String::new();
+    let mut end = 0;
     for (number, word) in line.split(' ').enumerate() {
         let width = measure_text_width(word);
         if end > indent && end + 1 + width > most {

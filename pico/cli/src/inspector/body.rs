@@ -36,7 +36,8 @@ enum Format<'a> {
 
 impl<'a> DecodedBody<'a> {
     pub(super) fn of_request(entry: &'a Entry) -> Self {
-        let (body, fields) = (&entry.progress.request, &entry.start.head.fields);
+        let body = &entry.progress.request;
+        let fields = &entry.start.head.fields;
         Self::new(entry, body, fields, entry.is_request_complete())
     }
 
@@ -110,7 +111,8 @@ impl<'a> DecodedBody<'a> {
             Format::Json | Format::Text => mask.mask_text(&self.bytes),
             Format::Form => mask.mask_form(&self.bytes),
             Format::Multipart { boundary } => {
-                let (mut masked, mut copied) = (Vec::new(), 0);
+                let mut masked = Vec::new();
+                let mut copied = 0;
                 for section in parts::multipart_sections(&self.bytes, boundary) {
                     masked.extend_from_slice(&self.bytes[copied..section.content_range.start]);
                     if mask.is_exhausted() {
@@ -128,8 +130,8 @@ impl<'a> DecodedBody<'a> {
     }
 
     fn masked_section(&self, section: &MultipartSection<'_>, mask: &mut Mask) -> Vec<u8> {
-        let (name, content) =
-            (section.name.unwrap_or_default(), &self.bytes[section.content_range.clone()]);
+        let name = section.name.unwrap_or_default();
+        let content = &self.bytes[section.content_range.clone()];
         if looks_like_text(content) {
             mask.mask_form_field(name, content)
         } else {
@@ -144,7 +146,8 @@ impl<'a> DecodedBody<'a> {
         let parts: Box<dyn Iterator<Item = Value>> = match self.format {
             Format::Json | Format::Text | Format::Binary => return None,
             Format::Form => Box::new(form_pairs(bytes).map(|(name, value)| {
-                let (name, value) = (form_decode(name), form_decode(value.unwrap_or_default()));
+                let name = form_decode(name);
+                let value = form_decode(value.unwrap_or_default());
                 part_json(&mask.mask_text(&name), value.len(), &mask.mask_form_field(&name, &value))
             })),
             Format::Multipart { boundary } => {
@@ -223,7 +226,8 @@ fn decode<'a>(bytes: &'a [u8], fields: &Fields) -> (Cow<'a, [u8]>, Option<decomp
     let encodings = fields.all("content-encoding").flat_map(elements);
     let encodings: Vec<_> =
         encodings.filter(|encoding| !encoding.eq_ignore_ascii_case(b"identity")).collect();
-    let (mut bytes, mut first_error) = (Cow::Borrowed(bytes), None);
+    let mut bytes = Cow::Borrowed(bytes);
+    let mut first_error = None;
     if encodings.len() > ENCODINGS_MAX {
         return (bytes, Some(decompress::Error::Unsupported));
     }

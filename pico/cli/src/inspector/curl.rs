@@ -14,7 +14,8 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<St
     if entry.not_replayable_reason().is_some() {
         return None;
     }
-    let (start, fields) = (&entry.start, &entry.start.head.fields);
+    let start = &entry.start;
+    let fields = &entry.start.head.fields;
     let content = DecodedBody::of_request(entry);
     let masked = Some(mask.with_placeholder_limit(|mask| content.masked(mask)).0)
         .filter(|masked| *masked != *content.bytes);

@@ -38,7 +38,8 @@ pub(super) fn build_replay(
     };
     let mut mask = Mask::new(false);
     json::detail_without_response(entry, &mut mask);
-    let (original, captured) = (&entry.start.head, &entry.progress.request);
+    let original = &entry.start.head;
+    let captured = &entry.progress.request;
     let method = edits.method.as_deref().map_or(Ok(original.method.clone()), edited_method)?;
     let target = edits.target.as_deref().map(|text| edited_target(text, &mask)).transpose()?;
     let fields = edits.headers.as_deref().map(|list| edited_headers(list, &mask)).transpose()?;
@@ -83,7 +84,8 @@ fn edited_target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
 }
 
 fn edited_headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Error> {
-    let (mut fields, mut capacity) = (Fields::new(), HEAD_MAX);
+    let mut fields = Fields::new();
+    let mut capacity = HEAD_MAX;
     for (name, value) in list {
         let wrong = |why| Error::bad_request(format!("headers: {name:?} {why}"));
         if !valid_name(name.as_bytes()) {

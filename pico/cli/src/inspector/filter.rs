@@ -62,7 +62,8 @@ impl Filter {
     }
 
     pub(super) fn matches(&self, entry: &Entry) -> bool {
-        let (start, end) = (&entry.start, entry.progress.end.as_ref());
+        let start = &entry.start;
+        let end = entry.progress.end.as_ref();
         let path = || start.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let is_method = |method: &String| method.eq_ignore_ascii_case(start.head.method.as_str());
         self.since_version.is_none_or(|version| entry.version > version)

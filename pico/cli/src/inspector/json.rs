@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 /// Lists the newest requests that match `filter`.
 pub(super) fn list_requests(store: &Store, filter: &Filter, started_ms: u64) -> Value {
     let mut matching = store.newest_first().filter(|entry| filter.matches(entry));
-    let (mut requests, mut len) = (Vec::new(), 0);
+    let mut requests = Vec::new();
+    let mut len = 0;
     while requests.len() < filter.limit
         && len < LIST_BYTES_MAX
         && let Some(entry) = matching.next()

@@ -84,7 +84,8 @@ impl BoundInspector {
     /// Starts serving the calls of the workers of `plan` on a thread of its own.
     pub(crate) fn run<P: Platform>(self, plan: &Plan) -> io::Result<RunningServer> {
         log::inspector_listening(self.address, &self.url());
-        let (mailboxes, options) = (plan.mailboxes(), self.options);
+        let mailboxes = plan.mailboxes();
+        let options = self.options;
         let ports = vec![(Port::Admin, self.listener)];
         let address = Recipient::Inspector.address();
         let driver_config =

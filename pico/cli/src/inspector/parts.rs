@@ -89,7 +89,8 @@ pub(super) fn grpc_messages(mut body: &[u8], encoding: &[u8]) -> impl Iterator<I
 /// Iterates over the messages in one direction of a WebSocket (RFC 6455, section 5.2), and
 /// decompresses those that use `permessage-deflate` (RFC 7692).
 pub(super) fn websocket_messages(mut stream: &[u8]) -> impl Iterator<Item = Message> {
-    let (mut inflater, mut budget) = (Decompress::new(false), DECOMPRESSED_MAX);
+    let mut inflater = Decompress::new(false);
+    let mut budget = DECOMPRESSED_MAX;
     // The first byte of the first frame of a fragmented message, and its payload so far.
     let mut partial: Option<(u8, Vec<u8>)> = None;
     std::iter::from_fn(move || {

@@ -12,7 +12,8 @@ pub type CurlOption = (&'static str, Option<Vec<u8>>);
 /// Returns a command that runs curl with `options` and `body`. Without a `--url` option, the
 /// command takes the URL from `PICO_URL`.
 pub fn powershell_command(options: &[CurlOption], body: &[u8]) -> String {
-    let (mut config, mut files) = (Vec::new(), Vec::new());
+    let mut config = Vec::new();
+    let mut files = Vec::new();
     for (name, value) in options {
         push_config_line(&mut config, name, value.as_deref());
     }
@@ -31,7 +32,8 @@ pub fn powershell_command(options: &[CurlOption], body: &[u8]) -> String {
         files.push(("$config", &config));
         format!("curl.exe --config $config{arguments}")
     };
-    let (mut before, mut after) = (String::new(), String::new());
+    let mut before = String::new();
+    let mut after = String::new();
     for (file, bytes) in files {
         let bytes = format!("[Convert]::FromBase64String('{}')", BASE64.encode(bytes));
         let _ = writeln!(before, "{file} = [IO.Path]::GetTempFileName()");

@@ -76,7 +76,8 @@ impl Server {
     }
 
     fn on_capture_batch(&mut self, worker: WorkerId, batch: Batch) {
-        let (now, unix_ms) = (self.io.clock.now(), (self.options.unix_ms)());
+        let now = self.io.clock.now();
+        let unix_ms = (self.options.unix_ms)();
         let age_ms = |at: Instant| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
         self.store.apply_batch(worker, batch, |at| unix_ms.saturating_sub(age_ms(at)));
         self.send_to_worker(worker, Message::CaptureAck);
@@ -95,7 +96,8 @@ impl Server {
     fn on_request(&mut self, conn: ConnId, head: &RequestHead, has_body: bool) {
         let now = self.io.clock.now();
         if let Some(client) = self.io.conns.get_mut(conn) {
-            (client.last_active, client.is_head_request) = (now, head.method == Method::HEAD);
+            client.last_active = now;
+            client.is_head_request = head.method == Method::HEAD;
         }
         let is_exposed = (self.options.is_exposed)(self.options.port);
         if is_exposed {
@@ -170,7 +172,8 @@ impl Server {
     /// Sends a replay to the worker that served the original, and returns the ID of the replay.
     fn start_replay(&mut self, original: u64, edits: &[u8]) -> Result<u64, Error> {
         let entry = self.entry(original)?;
-        let (worker, ids) = (entry.worker, ReplayIds { id: 0, original });
+        let worker = entry.worker;
+        let ids = ReplayIds { id: 0, original };
         let mut replay = edit::build_replay(entry, ids, edits, self.options.body_bytes)?;
         let id = self.store.issue_id();
         replay.ids.id = id;

@@ -55,7 +55,9 @@ impl Store {
         for (number, Update { start, progress }) in batch.updates {
             if let Some(start) = start {
                 let id = start.replay.map_or_else(|| self.issue_id(), |ids| ids.id);
-                let (unix_ms, start, progress) = (unix_ms(start.time), *start, Progress::default());
+                let unix_ms = unix_ms(start.time);
+                let start = *start;
+                let progress = Progress::default();
                 let entry = Entry {
                     id,
                     version: 0,
@@ -100,8 +102,10 @@ impl Store {
         if let Some(id) = id {
             return self.remove(id);
         }
-        (self.entries, self.in_flight_ids) = (BTreeMap::new(), BTreeMap::new());
-        (self.memory_usage, self.uncaptured_count) = (0, 0);
+        self.entries = BTreeMap::new();
+        self.in_flight_ids = BTreeMap::new();
+        self.memory_usage = 0;
+        self.uncaptured_count = 0;
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&Entry> {
@@ -156,7 +160,8 @@ impl Entry {
     /// Returns `true` if the agent received the whole request body. A call can end before the
     /// event that follows the last byte arrives.
     pub(super) fn is_request_complete(&self) -> bool {
-        let (fields, body) = (&self.start.head.fields, &self.progress.request);
+        let fields = &self.start.head.fields;
+        let body = &self.progress.request;
         let declared = content_length(fields).or_else(|| fields.get("upgrade").map(|_| 0));
         body.ended_at.is_some() || !self.is_upgraded() && declared == Some(body.forwarded_bytes)
     }

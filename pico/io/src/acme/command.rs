@@ -31,7 +31,8 @@ pub(crate) fn run(
         .map_err(failed)?;
     // A process that the command leaves behind can hold the pipe open, so another thread reads it.
     // If that thread cannot start, only the error text is missing.
-    let (stderr, (sender, output)) = (child.stderr.take(), channel());
+    let stderr = child.stderr.take();
+    let (sender, output) = channel();
     _ = spawn("pico-dns-output", move || _ = sender.send(stderr.map(read_tail)));
     let why = match wait(&mut child).map_err(failed)? {
         Some(status) if status.success() => return Ok(()),
@@ -58,7 +59,8 @@ fn wait(child: &mut Child) -> io::Result<Option<ExitStatus>> {
 
 /// Reads a pipe to its end, and returns its last bytes as one line.
 fn read_tail(mut pipe: impl Read) -> String {
-    let (mut last, mut buffer) = (Vec::new(), [0; 4096]);
+    let mut last = Vec::new();
+    let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = pipe.read(&mut buffer) {
         last.extend_from_slice(&buffer[..count]);
         last.drain(..last.len().saturating_sub(OUTPUT_BYTES_MAX));

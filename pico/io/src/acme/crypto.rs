@@ -81,8 +81,8 @@ mod tests {
         let mut params = CertificateParams::new(["*.Example.com".to_owned()]).unwrap();
         params.serial_number = Some(vec![0x87, 0x65].into());
         params.use_authority_key_identifier_extension = true;
-        (params.not_before, params.not_after) =
-            (date_time_ymd(2030, 1, 1), date_time_ymd(2030, 1, 2));
+        params.not_before = date_time_ymd(2030, 1, 1);
+        params.not_after = date_time_ymd(2030, 1, 2);
         let chain = params.signed_by(&KeyPair::try_from(&*key).unwrap(), &issuer).unwrap().pem();
 
         let leaf = AwsLc.parse_leaf(&chain, &key).unwrap();

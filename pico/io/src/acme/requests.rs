@@ -37,7 +37,8 @@ impl Requests {
         }
         let idle = lock(&self.idle_client).take();
         let mut client = idle.unwrap_or_else(self.new_client);
-        (client.timeout, client.redirects_max) = (TIMEOUT, 0);
+        client.timeout = TIMEOUT;
+        client.redirects_max = 0;
         client.tls.root_cas.clone_from(&self.root_cas);
         let result = client.send(outgoing);
         *lock(&self.idle_client) = Some(client);

@@ -178,7 +178,8 @@ impl MetricsCollector {
     }
 
     fn encode_calls(&self, page: &mut MetricWriter<'_>) -> Result {
-        let (calls, relayed) = (self.0.tally.calls, self.0.tally.relayed);
+        let calls = self.0.tally.calls;
+        let relayed = self.0.tally.relayed;
         let help = "Calls started, on a tunnel of this node or on a link to another node.";
         let begun = [("tunnel", calls.by_tunnel), ("link", calls.by_link)];
         page.counters("pico_calls", help, None, "via", begun)?;
@@ -282,7 +283,8 @@ impl MetricWriter<'_> {
         info.encode_info(&[("version", build_info.version), ("runtime", build_info.runtime)])?;
         let started = f64::from(u32::try_from(build_info.started_ms / 1_000).unwrap_or(u32::MAX));
         let help = "Start time of the process, in seconds since the Unix epoch.";
-        let (name, unit) = ("process_start_time", Some(&Unit::Seconds));
+        let name = "process_start_time";
+        let unit = Some(&Unit::Seconds);
         self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?.encode_gauge(&started)
     }
 

@@ -64,7 +64,9 @@ impl Template {
                  not {template:?}"
             )
         };
-        let (mut pieces, mut plain, mut rest) = (Vec::new(), String::new(), template);
+        let mut pieces = Vec::new();
+        let mut plain = String::new();
+        let mut rest = template;
         while let Some((text, after)) = rest.split_once('{') {
             let (claim, after) = after.split_once('}').ok_or_else(wrong)?;
             pieces.extend([

@@ -14,7 +14,8 @@ use std::sync::Arc;
 impl AuthPort {
     /// Returns the messages that report the digests of the port's keys and rules.
     pub(crate) fn digest_messages(&self) -> [ToControlPlane; 2] {
-        let (policy, mut known) = (self.policy.get(), KeyDigestCache::new());
+        let policy = self.policy.get();
+        let mut known = KeyDigestCache::new();
         let keys = policy.cluster_keys.as_ref().map(|(keys, _)| keys.digest());
         let rules: BTreeSet<_> =
             policy.rules.iter().map(|rule| rule_digest(rule, &mut known)).collect();

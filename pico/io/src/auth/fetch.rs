@@ -22,7 +22,9 @@ pub(crate) type FetchCallback = Arc<dyn Fn(&Arc<KeySource>) + Send + Sync>;
 pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> FetchCallback {
     Arc::new(move |source| {
         let Location::Url(remote) = source.location.clone() else { return };
-        let (unfetched, source, mailboxes) = (source, Arc::clone(source), mailboxes.clone());
+        let unfetched = source;
+        let source = Arc::clone(source);
+        let mailboxes = mailboxes.clone();
         let fetch = move || {
             if let Err(why) =
                 download_jwks(Client::new::<P>(), &remote).and_then(|text| source.store_keys(text))

@@ -56,7 +56,8 @@ pub(super) fn id(jwk: &Value) -> Option<String> {
 type KeyMaterial = (Vec<Algorithm>, DecodingKey);
 
 fn parse_rsa_key(jwk: &Value) -> Result<KeyMaterial, String> {
-    let (modulus, exponent) = (decode_integer(jwk, "n")?, decode_integer(jwk, "e")?);
+    let modulus = decode_integer(jwk, "n")?;
+    let exponent = decode_integer(jwk, "e")?;
     if let Some(key) = x509::describe_unsupported_rsa(&modulus) {
         return Err(format!("{key} is not supported: use 2048 to 8192 bits"));
     }
@@ -183,7 +184,8 @@ mod tests {
 
     #[test]
     fn unusable_keys_are_reported_with_their_cause() {
-        let (short, n) = (BASE64.encode(&[0xff; 128]), BASE64.encode(&[0xff; 256]));
+        let short = BASE64.encode(&[0xff; 128]);
+        let n = BASE64.encode(&[0xff; 256]);
         for (jwk, cause) in [
             (json!({"kty": "RSA", "n": short, "e": "AQAB"}), "1024-bit"),
             (json!({"kty": "RSA", "n": n, "e": "AQAB", "alg": "HS256"}), "alg is"),

@@ -134,7 +134,8 @@ impl KeySet {
         }
         // The policy checks the validity period and audience itself, using the time passed to it.
         let mut rules = Validation::new(header.alg);
-        (rules.validate_exp, rules.validate_aud) = (false, false);
+        rules.validate_exp = false;
+        rules.validate_aud = false;
         rules.required_spec_claims = HashSet::new();
         let verified = fitting.find_map(|(position, key)| {
             Some((decode::<Claims>(token, &key.material, &rules).ok()?.claims, position))

@@ -90,8 +90,9 @@ impl AuthPort {
         };
         let last_poll = Arc::<Mutex<PreviousBlankFiles>>::default();
         let policy = Reloadable::open(all, {
-            let (files, last_poll, known) =
-                (files.clone(), Arc::clone(&last_poll), Mutex::default());
+            let files = files.clone();
+            let last_poll = Arc::clone(&last_poll);
+            let known = Mutex::default();
             move || {
                 let mut last_poll = lock(&last_poll);
                 let policy = files.load(name, endpoints, last_poll.as_deref(), &known);
@@ -134,7 +135,8 @@ impl AuthPort {
 
     /// Returns the warnings that apply if endpoint IDs with dots are subdomains.
     pub(crate) fn subdomain_warnings(&self) -> Vec<String> {
-        let (policy, name) = (self.policy.get(), self.name);
+        let policy = self.policy.get();
+        let name = self.name;
         let templates = policy.rules.iter().flat_map(|rule| &rule.endpoints);
         let describe = |template| {
             format!(
@@ -244,7 +246,8 @@ impl Files {
         last_poll: Option<&[PathBuf]>,
         known: &Mutex<Vec<Weak<KeySource>>>,
     ) -> Result<Policy, Vec<String>> {
-        let (mut policy, mut wrong) = (Policy::default(), Vec::new());
+        let mut policy = Policy::default();
+        let mut wrong = Vec::new();
         let was_blank = last_poll.unwrap_or_default();
         let is_used = |file: &&PathBuf| !(was_blank.contains(file) && is_blank_file(file));
         if let Some(file) = self.keys.as_ref().filter(is_used) {

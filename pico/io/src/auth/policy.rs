@@ -200,7 +200,8 @@ impl Policy {
         token: &Token,
         context: VerifyContext,
     ) -> Result<Principal, Refusal> {
-        let (mut granted, mut refused) = (None::<Principal>, Refusal::Unknown);
+        let mut granted = None::<Principal>;
+        let mut refused = Refusal::Unknown;
         for (_, found) in
             rule_verdicts(self.rules.candidates(claimed), header, claimed, token, context)
         {

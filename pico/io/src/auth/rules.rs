@@ -88,7 +88,8 @@ pub(super) fn parse(
 ) -> Result<Rules, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
     let mut keys = RuleKeys::new(sources, is_reload);
-    let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
+    let mut rules = Vec::new();
+    let mut flaws = FileErrors::default();
     for Spanned { value, referenced, .. } in parse_rules::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
         let line = referenced.line();
         let given =

@@ -103,7 +103,8 @@ impl KeySource {
         if state.fetching || !matches!(self.location, Location::Url(_)) {
             return false;
         }
-        (state.fetching, state.fetch_starts[0]) = (true, Some(now));
+        state.fetching = true;
+        state.fetch_starts[0] = Some(now);
         true
     }
 
@@ -138,7 +139,8 @@ impl KeySource {
         let mut state = lock(&self.state);
         // Tokens in use remain accepted until the first fetch finishes, so even its failure counts.
         state.changed |= !state.fetched;
-        (state.fetching, state.fetched) = (false, true);
+        state.fetching = false;
+        state.fetched = true;
     }
 
     /// Returns whether the first fetch has yet to finish.
@@ -193,7 +195,9 @@ impl KeySource {
                 );
             }
             let mut state = lock(&self.state);
-            (state.keys, state.raw_keys, state.changed) = (Some(Arc::new(keys)), text, true);
+            state.keys = Some(Arc::new(keys));
+            state.raw_keys = text;
+            state.changed = true;
         }
         let mut state = lock(&self.state);
         state.fetch_starts[1] = state.fetch_starts[0];
@@ -241,7 +245,8 @@ mod tests {
 
     #[test]
     fn limit_on_tokens_waiting_for_keys_is_per_issuer() {
-        let (slow, other) = (fetching(), fetching());
+        let slow = fetching();
+        let other = fetching();
         let mut waiting: Vec<_> = (0..5_000).map_while(|_| slow.acquire_wait_slot()).collect();
         assert_eq!(waiting.len(), WAITING_MAX);
         assert!(other.acquire_wait_slot().is_some());

@@ -180,7 +180,8 @@ impl Agent {
     /// If `runnable` is set, the file must define at least one listener.
     #[doc(hidden)]
     pub fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
+        let mut agent = Self::default();
+        let mut errors = ConfigErrors::default();
         agent.broken_lists = sources.broken_lists;
         let layers = KEYS.load(&mut agent, sources, &mut errors);
         if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {

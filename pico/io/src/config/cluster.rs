@@ -29,7 +29,8 @@ impl Cluster {
     /// in increasing precedence. Also returns the effective value of each key. Warnings go to
     /// standard error.
     pub fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut cluster, mut errors) = (Self::default(), ConfigErrors::default());
+        let mut cluster = Self::default();
+        let mut errors = ConfigErrors::default();
         let layers = KEYS.load(&mut cluster, KEYS.sources(matches), &mut errors);
         layers.add_locations(&mut errors);
         errors.finish()?;
@@ -54,7 +55,8 @@ impl Cluster {
         let matches =
             Command::new("server").args(SERVER_KEYS.arguments()).try_get_matches_from(arguments);
         let (mut node, _) = Server::load(SERVER_KEYS.sources(&matches.ok()?), false).ok()?;
-        (node.proxy, node.upstream) = (self.proxy, self.upstream);
+        node.proxy = self.proxy;
+        node.upstream = self.upstream;
         Some(node.describe_open_agent_ports().collect())
     }
 }

@@ -79,7 +79,8 @@ impl EndpointsFile {
             parse(&file, &text, requires_tokens, broken_lists).map(Arc::new)
         };
         let parsed = Reloadable::open(vec![path.clone()], make)?;
-        let (mut users, mut flaws) = (BTreeMap::new(), FileErrors::default());
+        let mut users = BTreeMap::new();
+        let mut flaws = FileErrors::default();
         for UsersPath { path: file, line, redacted_error } in parsed.get().users_files.values() {
             if !users.contains_key(file) && !flaws.is_full() {
                 let found = redacted_error.clone().map_or_else(|| read_users_file(file), Err);
@@ -108,7 +109,8 @@ impl EndpointsFile {
 
     /// Returns the warnings about the current rules.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let (parsed, rules) = (self.parsed.get(), self.rules());
+        let parsed = self.parsed.get();
+        let rules = self.rules();
         // In a file, a public endpoint stands above the wider rule as a deliberate exception.
         let is_exception = |rule: &Rule| {
             rule.authentication == Authentication::Public && rule.endpoint.is_single()
@@ -175,7 +177,8 @@ impl EndpointsFile {
     /// Reloads the users files that the current rules name. Returns `true` if any users changed.
     fn reload_users(&self) -> bool {
         let mut users = lock(&self.users);
-        let (mut known, mut changed) = (std::mem::take(&mut *users), false);
+        let mut known = std::mem::take(&mut *users);
+        let mut changed = false;
         for UsersPath { path, redacted_error, .. } in self.parsed.get().users_files.values() {
             users.entry(path.clone()).or_insert_with(|| {
                 let Some(mut file) = known.remove(path) else {
@@ -302,8 +305,10 @@ fn parse(
     requires_tokens: bool,
     broken_lists: BrokenLists,
 ) -> Result<Parsed, Vec<String>> {
-    let (mut parsed, mut index) = (Parsed::default(), PatternIndex::default());
-    let (mut flaws, mut patterns) = (FileErrors::default(), Vec::<EndpointPattern>::new());
+    let mut parsed = Parsed::default();
+    let mut index = PatternIndex::default();
+    let mut flaws = FileErrors::default();
+    let mut patterns = Vec::<EndpointPattern>::new();
     for Spanned { mut value, referenced, .. } in
         parse_rules::<RawRule>(text, SYNTAX_HELP, &mut flaws)
     {
@@ -400,7 +405,9 @@ impl RawRule {
         requires_tokens: bool,
         flaws: &mut FileErrors,
     ) -> Option<(Rule, Option<UsersPath>)> {
-        let (mut keys, mut users, mut lines) = (RuleKeys::default(), None, BTreeMap::new());
+        let mut keys = RuleKeys::default();
+        let mut users = None;
+        let mut lines = BTreeMap::new();
         let before = flaws.len();
         for (name, given) in self.0 {
             let line = given.referenced.line();
@@ -554,7 +561,8 @@ mod tests {
         let rules = "- {endpoint: web, hosts: web.test}\n- {endpoint: db-old, passthrough: false}\n\
                      - {endpoint: vault, hosts: '*.bank.test', access: public, passthrough: true}\n\
                      - {endpoint: db*, access: public, passthrough: true}\n";
-        let (rules, public) = (parsed(rules).unwrap(), PublicUrl::parse("https://*.example.com"));
+        let rules = parsed(rules).unwrap();
+        let public = PublicUrl::parse("https://*.example.com");
         for (name, endpoint) in [
             ("db.example.com.", Some("db")),
             ("db.eu.example.com", Some("db.eu")),

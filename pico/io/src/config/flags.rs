@@ -161,7 +161,8 @@ impl<S> Keys<S> {
     where
         S: Default,
     {
-        let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
+        let mut settings = S::default();
+        let mut errors = ConfigErrors::default();
         let layers = self.load(&mut settings, self.overrides(matches), &mut errors);
         errors.finish()?;
         layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
@@ -172,8 +173,8 @@ impl<S> Keys<S> {
         let mut blank_variables = Vec::new();
         let overrides = self.iter().filter_map(|key| {
             if key.is_switch() && matches.get_flag(&key.negated_flag_name()) {
-                let (texts, from) =
-                    (vec!["false".into()], format!("--{}", key.negated_flag_name()));
+                let texts = vec!["false".into()];
+                let from = format!("--{}", key.negated_flag_name());
                 return Some((
                     key.name,
                     Assignment { values: texts, source: from, locations: Vec::new() },

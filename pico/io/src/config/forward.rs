@@ -62,7 +62,8 @@ impl Forward {
     /// Loads the configuration from the defaults, the file, the environment and the flags, in
     /// increasing precedence. Also returns the effective value of each key.
     pub fn load(sources: Sources) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut forward, mut errors) = (Self::default(), ConfigErrors::default());
+        let mut forward = Self::default();
+        let mut errors = ConfigErrors::default();
         let layers = KEYS.load(&mut forward, sources, &mut errors);
         for item in &layers.listeners {
             let Some((endpoint, all)) = parse_listener_item(item, &mut errors) else { continue };
@@ -278,7 +279,8 @@ const SERVER: &[Key<Forward>] = &[
                 return Err("expected a URL without a query, spaces or non-ASCII characters".into());
             }
             let prefix = path.trim_end_matches('/').to_owned();
-            (f.server, f.secure) = (Server { host, port, prefix }, secure);
+            f.server = Server { host, port, prefix };
+            f.secure = secure;
             Ok(())
         },
     ),
@@ -292,7 +294,8 @@ const SERVER: &[Key<Forward>] = &[
         .help("Timeout for connecting to one server address and, separately, for the handshake")
         .set(|f, text| {
             let found = parse_positive_duration(text)?;
-            (f.limits.dial_timeout, f.limits.handshake_timeout) = (found, found);
+            f.limits.dial_timeout = found;
+            f.limits.handshake_timeout = found;
             Ok(())
         }),
     Key::proxy_url(PROXY_URL, |f, text| ProxyUrl::parse(text).map(|found| f.proxy_url = found)),

@@ -131,7 +131,8 @@ fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Set
         } else if key == "memory-limit" && value.starts_with('(') {
             *value = format!("{}MiB", server.options.memory.limit() >> 20);
         } else if key == "proxy.limit.connections" && limit < configured {
-            (*value, *from) = (limit.to_string(), "ulimit -n".into());
+            *value = limit.to_string();
+            *from = "ulimit -n".into();
         }
     }
     settings

@@ -153,7 +153,8 @@ impl Server {
     /// If `reject_expired` is set, expired certificates are errors. Otherwise the node serves them.
     #[doc(hidden)]
     pub fn load(sources: Sources, reject_expired: bool) -> Result<(Self, Vec<Setting>), Refusal> {
-        let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
+        let mut server = Self::default();
+        let mut errors = ConfigErrors::default();
         server.ca_file = sources.path().map(|file| Path::new(file).with_file_name(CA_FILE_NAME));
         let broken_lists = sources.broken_lists;
         let layers = KEYS.load(&mut server, sources, &mut errors);

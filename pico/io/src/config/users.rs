@@ -104,7 +104,8 @@ impl UsersFile {
         };
         let mut hash = DefaultHasher::new();
         bytes.hash(&mut hash);
-        let (hash, confirmed) = (Some(hash.finish()), mem::take(&mut self.needs_second_poll));
+        let hash = Some(hash.finish());
+        let confirmed = mem::take(&mut self.needs_second_poll);
         if hash == self.applied_hash {
             return None;
         }
@@ -156,8 +157,9 @@ impl Contents {
             Err(_) => (String::from_utf8_lossy(&bytes).replace('\u{feff}', ""), true),
         };
         let text = text.replace("\r\n", "\n");
-        let (mut users, mut errors, mut has_users) =
-            (Users::default(), FileErrors::default(), false);
+        let mut users = Users::default();
+        let mut errors = FileErrors::default();
+        let mut has_users = false;
         for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
             has_users |= line.contains(':') || line.split_whitespace().count() == 1;
             if line.trim().is_empty() || line.trim_start().starts_with('#') {

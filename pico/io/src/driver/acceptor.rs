@@ -44,7 +44,8 @@ impl<P: Platform> Acceptor<P> {
     ) -> io::Result<Self> {
         let waker = ready.waker(token);
         let listener = Some(P::listener(std_listener.try_clone()?)?);
-        let (closing, paused) = (false, false);
+        let closing = false;
+        let paused = false;
         Ok(Self {
             port,
             listener,

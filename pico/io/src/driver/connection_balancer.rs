@@ -102,7 +102,8 @@ impl ConnectionBalancer {
             let chosen = all || needed > 0 && is_eligible(worker);
             needed = needed.saturating_sub(chosen.into());
             if at == me {
-                (worker.is_listening, accepts) = (chosen, chosen);
+                worker.is_listening = chosen;
+                accepts = chosen;
             } else if chosen && !std::mem::replace(&mut worker.is_listening, true) {
                 worker.waker.wake_by_ref();
             }
@@ -126,7 +127,10 @@ impl BalancerHandle {
     /// Reports this worker's state and returns whether it should listen for connections. If not,
     /// another worker is listening, and this worker is woken when it is needed again.
     pub(crate) fn should_accept(&self, now: Instant, connections: usize, full: bool) -> bool {
-        self.update(|me| (me.connections, me.is_at_handshake_limit) = (connections, full));
+        self.update(|me| {
+            me.connections = connections;
+            me.is_at_handshake_limit = full;
+        });
         lock(&self.balancer).should_accept(self.worker_index, now)
     }
 
@@ -260,8 +264,8 @@ mod tests {
             self.now = self.now + SAMPLE_PERIOD;
             let all = 0..self.workers.len();
             let sheds = |at: &usize| {
-                let (handle, load) =
-                    (&mut self.workers[*at].0, loads.get(*at).map_or(0, |load| *load));
+                let handle = &mut self.workers[*at].0;
+                let load = loads.get(*at).map_or(0, |load| *load);
                 handle
                     .measure(self.now, handle.last_sample.cpu_time + SAMPLE_PERIOD * load / 100)
                     .is_some()
@@ -301,7 +305,8 @@ mod tests {
     #[test]
     fn connections_are_spread_evenly_within_the_per_worker_limit() {
         for (limit, slack) in [(65_536, 256), (80, 10), (4, 0)] {
-            let (mut node, mut turns) = (Node::new(3, limit), Vec::new());
+            let mut node = Node::new(3, limit);
+            let mut turns = Vec::new();
             for _ in 0..3 * limit.min(1_000) {
                 let [at] = node.accepting()[..] else { panic!("expected one accepting worker") };
                 turns.push(at);

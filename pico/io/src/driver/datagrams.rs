@@ -40,7 +40,8 @@ impl<P: Platform> Datagrams<P> {
     /// Returns the next datagram and its sender. Oversized datagrams are dropped.
     pub(crate) fn receive(&mut self, turn: u64) -> Result<(SocketAddr, BytesMut), Stop> {
         if self.turn != turn {
-            (self.turn, self.received_in_turn) = (turn, 0);
+            self.turn = turn;
+            self.received_in_turn = 0;
         }
         let context = &mut Context::from_waker(&self.waker);
         while self.received_in_turn < DATAGRAMS_PER_TURN {

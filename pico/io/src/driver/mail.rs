@@ -218,7 +218,8 @@ impl Mailboxes<Message> {
 
 impl<L> Clone for Mailboxes<L> {
     fn clone(&self) -> Self {
-        let (balancer, forward) = (self.balancer.clone(), self.forward.clone());
+        let balancer = self.balancer.clone();
+        let forward = self.forward.clone();
         Self {
             slots: Arc::clone(&self.slots),
             balancer,

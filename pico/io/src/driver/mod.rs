@@ -74,8 +74,9 @@ impl<L> DriverConfig<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
     #[doc(hidden)]
     pub fn plain(clock: Clock, mailboxes: &Mailboxes<L>, me: Address) -> Self {
-        let (mailboxes, log_sink, transports) =
-            (mailboxes.clone(), Arc::new(|_| ()), TransportFactory::plain());
+        let mailboxes = mailboxes.clone();
+        let log_sink = Arc::new(|_| ());
+        let transports = TransportFactory::plain();
         Self {
             clock,
             post: mailboxes,

@@ -23,7 +23,8 @@ impl NetworkMonitor {
     /// Starts watching the route to `server`.
     pub(super) fn watch(&mut self, now: Instant, server: IpAddr) {
         if self.deadline.is_none() {
-            (self.deadline, self.unix_time) = (Some(now + POLL_INTERVAL), unix_time());
+            self.deadline = Some(now + POLL_INTERVAL);
+            self.unix_time = unix_time();
         }
         if !server.is_loopback() && self.routes.iter().all(|(known, _)| *known != server) {
             if self.routes.len() == ROUTES_MAX {

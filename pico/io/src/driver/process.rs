@@ -114,8 +114,9 @@ impl<L: Send + 'static> MachineThread<L> {
         transports: TransportFactory,
         make: impl FnOnce(Instant) -> H + Send + 'static,
     ) -> io::Result<Self> {
-        let (clock, mailboxes, mut threads) =
-            (Clock::start(), Mailboxes::new(1), Threads::default());
+        let clock = Clock::start();
+        let mailboxes = Mailboxes::new(1);
+        let mut threads = Threads::default();
         let driver_config = DriverConfig {
             ports,
             wires: transports,

@@ -53,7 +53,8 @@ impl<T> Default for ReadyQueue<T> {
 impl<T: Send + Sync + 'static> ReadyQueue<T> {
     /// Creates a waker that adds `token` to this list, unless the token is already queued.
     pub(crate) fn waker(self: &Arc<Self>, token: T) -> Waker {
-        let (queued, ready) = (AtomicBool::new(false), Arc::clone(self));
+        let queued = AtomicBool::new(false);
+        let ready = Arc::clone(self);
         Waker::from(Arc::new(SourceWaker { token, queued, ready }))
     }
 

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn user_timeout_stays_ahead_of_the_outage_and_is_then_removed() {
-        let (conn, timeout) = (ConnIds::new(Side::Dialed).issue(), Cell::new(None));
+        let conn = ConnIds::new(Side::Dialed).issue();
+        let timeout = Cell::new(None);
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         let mut all = UserTimeoutUpdater::default();
         for (now, since, expected) in [(30, Some(10), Some(24)), (31, None, None)] {

@@ -132,7 +132,8 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Starts an event loop turn: updates the time, expires handshakes and resumes paused sockets.
     pub(crate) fn begin_turn(&mut self, now: Instant, host: &impl Host<Letter = L>) {
         self.scheduler.begin_turn();
-        (self.now, self.udp.now) = (now, now);
+        self.now = now;
+        self.udp.now = now;
         if now >= self.unix_time_refresh_at {
             self.unix_time_refresh_at = now + WALL_CLOCK_TTL;
             let unix_time = Clock::unix_time();
@@ -245,7 +246,8 @@ impl<P: Platform, L> Sockets<P, L> {
     fn accept(&mut self, index: usize) -> Result<Input<L>, Stop> {
         let port = self.listeners.port(index).ok_or(Stop::Pending)?;
         loop {
-            let (connections, handshakes) = (self.connections.len(), self.handshakes.count(port));
+            let connections = self.connections.len();
+            let handshakes = self.handshakes.count(port);
             let full = self.transports.is_full(handshakes, connections);
             let occupancy = Occupancy { connections, handshakes, is_at_handshake_limit: full };
             if full {
@@ -253,7 +255,8 @@ impl<P: Platform, L> Sockets<P, L> {
             }
             let accepted = self.listeners.accept(self.now, index, occupancy, &mut self.scheduler);
             let (stream, peer) = accepted.map_err(|stop| self.on_accept_stopped(stop))?;
-            let (conn, channel) = (self.ids.issue(), self.transports.accept_at(index, port, peer));
+            let conn = self.ids.issue();
+            let channel = self.transports.accept_at(index, port, peer);
             let known = channel.is_known();
             self.handshakes.track(self.now, conn, &channel);
             self.add_connection(conn, Socket::Open(stream), channel);
@@ -289,12 +292,14 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Opens or closes a public port, and reports the result in the next turn.
     #[cold]
     pub(super) fn change_public_port(&mut self, host: &impl Host<Letter = L>, change: PortChange) {
-        let (address, endpoint) = (change.address, change.endpoint.clone());
+        let address = change.address;
+        let endpoint = change.endpoint.clone();
         let result = if change.protocol == Protocol::Udp {
             let flows = self.udp.ports.close(|bound| bound.port() == address.port());
             self.drop_connections(flows);
             endpoint.map_or(Ok(()), |endpoint| {
-                let (socket, limits) = (PublicSocket::bind(address)?, change.flow_limits);
+                let socket = PublicSocket::bind(address)?;
+                let limits = change.flow_limits;
                 let tenant = Arc::clone(&change.tenant);
                 self.udp.ports.open(UdpPort { socket, endpoint, tenant, limits })
             })
@@ -333,7 +338,8 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     pub(super) fn accept_in_process(&mut self, end: DriverEnd, peer: SocketAddr) {
-        let (conn, port) = (self.ids.issue(), Port::Proxy);
+        let conn = self.ids.issue();
+        let port = Port::Proxy;
         let channel = TransportFactory::plain().accept(port, peer);
         self.add_connection(conn, Socket::Pipe(end), channel);
         self.scheduler.push_input(Input::Accepted { conn, port, peer });
@@ -352,7 +358,8 @@ impl<P: Platform, L> Sockets<P, L> {
                     continue;
                 }
             };
-            let (port, notice) = (Port::Proxy, Notice::Accepting { conn, info });
+            let port = Port::Proxy;
+            let notice = Notice::Accepting { conn, info };
             self.add_connection(conn, Socket::UdpFlow(conn), Channel::for_udp_flow(port, peer));
             host.notice(notice)
                 .into_iter()
@@ -438,7 +445,8 @@ impl<P: Platform, L> Sockets<P, L> {
             (event, _) => event.into_iter().for_each(&*self.log_sink),
         }
         let Some(rejection) = channel.tls_rejection() else { return };
-        let (why, hint) = (&rejection.reason, rejection.remedy);
+        let why = &rejection.reason;
+        let hint = rejection.remedy;
         match channel.origin() {
             Origin::Dialled(peer) => log::tls::outbound_rejected(peer, why, hint),
             Origin::Accepted(port, peer) if is_reported => {
@@ -503,7 +511,8 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
             }
         }
         connection.channel.set_saves_memory(host.should_save_memory(conn));
-        let (turn, begins_request) = (self.scheduler.turn(), || host.begins_request(conn));
+        let turn = self.scheduler.turn();
+        let begins_request = || host.begins_request(conn);
         let count =
             match connection.write(turn, outbox, (&mut self.buffer, &mut self.udp), begins_request)
             {

@@ -45,13 +45,16 @@ impl Callback {
     /// the call is not blocking.
     pub(super) fn call(&self) -> TokenFuture {
         let running = Arc::strong_count(&self.threads) - 1;
-        let (token, thread) = ((self.function)(), Arc::clone(&self.threads));
+        let token = (self.function)();
+        let thread = Arc::clone(&self.threads);
         Box::pin(async move {
             if running >= THREADS_MAX {
                 return Err(format!("{running} earlier calls are still blocking; add a timeout"));
             }
-            let ((sender, signals), outcome) = (channel(), Arc::<Watch<_>>::default());
-            let (_guard, shared) = (CancelGuard(sender.clone()), Arc::clone(&outcome));
+            let (sender, signals) = channel();
+            let outcome = Arc::<Watch<_>>::default();
+            let _guard = CancelGuard(sender.clone());
+            let shared = Arc::clone(&outcome);
             spawn("pico-token", move || {
                 let result = block_on(token, &Arc::new(ThreadWaker(sender)).into(), &signals);
                 drop(thread);

@@ -103,8 +103,11 @@ impl Client {
             Arc::new(LazyForwardConfig::new(forward_settings(&settings, tcp_server), tls));
 
         let (inbox, mailbox) = worker::mailbox();
-        let (own, exited, (sender, errors)) = (inbox.clone(), Arc::default(), channel());
-        let (exit, (started, starts)) = (ExitGuard(Arc::clone(&exited), sender), channel());
+        let own = inbox.clone();
+        let exited = Arc::default();
+        let (sender, errors) = channel();
+        let exit = ExitGuard(Arc::clone(&exited), sender);
+        let (started, starts) = channel();
         let thread = spawn("pico-client", move || {
             let exit = exit;
             let result = P::block_on(async move {
@@ -116,7 +119,8 @@ impl Client {
         if starts.recv().is_err() {
             return Err(errors.recv().map_or_else(|_| Error::closed(), Error::from));
         }
-        let (last_job, thread) = (AtomicU64::new(0), Some((thread, Mutex::new(errors))));
+        let last_job = AtomicU64::new(0);
+        let thread = Some((thread, Mutex::new(errors)));
         let shared = Shared {
             agent,
             forward_config: forward,
@@ -197,7 +201,8 @@ impl Client {
         endpoint: &str,
         work: JobKind,
     ) -> Result<(Tunnel, Option<Stream>), Error> {
-        let (id, status) = (self.0.last_job_id.fetch_add(1, Ordering::Relaxed), Arc::default());
+        let id = self.0.last_job_id.fetch_add(1, Ordering::Relaxed);
+        let status = Arc::default();
         self.0.inbox.send(Input::Start(Box::new(Job::new(
             id,
             endpoint,

@@ -95,10 +95,8 @@ impl Error {
 
     /// Describes the server's permanent rejection of an endpoint.
     pub(super) fn from_rejection(status: u16, code: &str, endpoint: &str) -> Self {
-        let (kind, why) = (
-            kind_from_status(status),
-            replace_keys_with_methods(&outage::describe_rejection(status, code, endpoint)),
-        );
+        let kind = kind_from_status(status);
+        let why = replace_keys_with_methods(&outage::describe_rejection(status, code, endpoint));
         Self::new(kind, &format!("{endpoint}: the server returned {why}{}", token_hint(kind)))
     }
 

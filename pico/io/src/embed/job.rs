@@ -104,9 +104,12 @@ impl Job {
         token: Option<&str>,
         inbox: &Inbox,
     ) -> Result<Option<Task<'static>>, Error> {
-        let (id, token, inbox) = (self.id, token.map(str::to_owned), inbox.clone());
+        let id = self.id;
+        let token = token.map(str::to_owned);
+        let inbox = inbox.clone();
         if let Some(opening) = &mut self.opening {
-            (opening.token, opening.awaits_token) = (token.clone(), false);
+            opening.token.clone_from(&token);
+            opening.awaits_token = false;
         }
         match self.kind.take() {
             None => Ok(None),
@@ -127,10 +130,12 @@ impl Job {
             Some(JobKind::Connection(lazy, endpoint)) => {
                 let mut config = lazy.load()?;
                 config.token = token;
-                let (mailboxes, (end, stream)) = (Mailboxes::new(1), in_process::pair(NO_ADDRESS));
+                let mailboxes = Mailboxes::new(1);
+                let (end, stream) = in_process::pair(NO_ADDRESS);
                 let driver =
                     connection::forwarder::<P>(&config, &endpoint, (&mailboxes, 0), Vec::new())?;
-                let (server, name) = (config.server_name(), self.endpoint.clone());
+                let server = config.server_name();
+                let name = self.endpoint.clone();
                 self.running = Some(Running::Connection(mailboxes, Some(stream)));
                 self.kind = Some(JobKind::Connection(lazy, endpoint));
                 Ok(Some(Box::pin(async move {

@@ -20,7 +20,8 @@ impl Linger {
     /// Waits for the client's thread, until shortly after the output has left the streams or
     /// until the output stalls. Returns whether the thread has exited.
     pub(super) fn wait(&self, exits_within: impl Fn(Duration) -> bool) -> bool {
-        let (mut before, mut stalled) = (0, Duration::ZERO);
+        let mut before = 0;
+        let mut stalled = Duration::ZERO;
         while !exits_within(POLL_INTERVAL) {
             let remaining: usize = self.0.iter().map(OutputMonitor::undelivered_bytes).sum();
             stalled = if remaining == before { stalled + POLL_INTERVAL } else { Duration::ZERO };

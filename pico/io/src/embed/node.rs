@@ -76,7 +76,8 @@ impl Node {
         }
         let is_tls = server.tls_ports.iter().any(|tls| tls.port() == Port::Proxy);
         let status = Arc::<Watch<Status>>::default();
-        let (seen, log) = (Arc::clone(&status), log::events());
+        let seen = Arc::clone(&status);
+        let log = log::events();
         let log_sink: LogSink = Arc::new(move |log_event| {
             if let LogEvent::Joined { .. } = log_event {
                 seen.update(|status| status.joined = true);
@@ -87,7 +88,8 @@ impl Node {
         let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
-        let (addresses, mailboxes) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
+        let addresses = [proxy?, upstream?, admin?, gossip?];
+        let mailboxes = plan.mailboxes();
         let exit = ExitGuard(Arc::clone(&status), Err(panic_error()));
         let thread = spawn("pico-node", move || {
             let mut exit = exit;
@@ -160,8 +162,10 @@ impl FrontProxy {
     /// Starts a load balancer with `slots` empty places for nodes.
     pub fn start<P: Platform>(slots: usize) -> io::Result<Self> {
         let listener = listen::bind((Ipv4Addr::LOCALHOST, 0).into())?;
-        let (address, directory) = (listener.local_addr()?, Arc::new(vec![None; slots].into()));
-        let (ports, shared) = (vec![(Port::Proxy, listener)], Arc::clone(&directory));
+        let address = listener.local_addr()?;
+        let directory = Arc::new(vec![None; slots].into());
+        let ports = vec![(Port::Proxy, listener)];
+        let shared = Arc::clone(&directory);
         let make = |now| Balancer::with_directory(now, shared);
         let thread = process::MachineThread::start::<P, _>(
             "pico-balancer",

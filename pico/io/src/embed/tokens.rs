@@ -122,7 +122,8 @@ impl TokenRefresher {
         now: Instant,
         result: Result<String, String>,
     ) -> Result<bool, Error> {
-        (self.renewal_deadline, self.renewed_at) = (None, Some(now));
+        self.renewal_deadline = None;
+        self.renewed_at = Some(now);
         let mut result = result.and_then(|token| parse_token(&token));
         if let Source::File(_) = self.source {
             self.next_renewal_at = Some(now + POLL_INTERVAL);
@@ -225,7 +226,9 @@ mod tests {
 
     #[test]
     fn repeated_token_rejections_back_off_the_renewal_callback() {
-        let (mut tokens, mut now, mut gap) = (tokens(), Instant::ZERO, Duration::ZERO);
+        let mut tokens = tokens();
+        let mut now = Instant::ZERO;
+        let mut gap = Duration::ZERO;
         for _ in 0..12 {
             tokens.request_renewal(now);
             let before = std::mem::replace(&mut now, renew(&mut tokens, Ok("rejected")));
@@ -237,7 +240,8 @@ mod tests {
     #[test]
     fn backoff_never_outlasts_an_operation_that_waits_for_a_token() {
         for timeout in [100, 3_000, 10_000].map(Duration::from_millis) {
-            let (mut tokens, mut now) = (tokens(), Instant::ZERO);
+            let mut tokens = tokens();
+            let mut now = Instant::ZERO;
             for attempt in 0..12 {
                 tokens.renew_before(now, Some(now + timeout));
                 let called = renew(&mut tokens, Err("down"));

@@ -58,7 +58,8 @@ enum WakeSource {
 }
 
 pub(super) fn mailbox() -> (Inbox, Mailbox) {
-    let ((sender, inputs), ready) = (channel(), Arc::<ReadyQueue<_>>::default());
+    let (sender, inputs) = channel();
+    let ready = Arc::<ReadyQueue<_>>::default();
     (Inbox { sender, waker: ready.waker(WakeSource::Control) }, Mailbox { inputs, ready })
 }
 
@@ -212,11 +213,13 @@ impl<P: Platform> Worker<P> {
     }
 
     fn start(&mut self, now: Instant, mut job: Job) {
-        let (id, is_missing) = (job.id(), self.tokens.awaits_first_token());
+        let id = job.id();
+        let is_missing = self.tokens.awaits_first_token();
         let opening = job.opening.get_or_insert_default();
         let deadline = (self.open_timeout < FOREVER).then(|| now + self.open_timeout);
         opening.deadline = deadline;
-        (opening.awaits_token, opening.token_renewed) = (is_missing, is_missing);
+        opening.awaits_token = is_missing;
+        opening.token_renewed = is_missing;
         self.jobs.insert(id, job);
         if is_missing { self.tokens.renew_before(now, deadline) } else { self.start_attempt(id) }
     }
@@ -252,8 +255,9 @@ impl<P: Platform> Worker<P> {
                     && may_renew
                     && (!opening.token_renewed || opening.awaits_token) =>
             {
-                (opening.token_renewed, opening.awaits_token, opening.error) =
-                    (true, true, Some(error));
+                opening.token_renewed = true;
+                opening.awaits_token = true;
+                opening.error = Some(error);
                 if opening.token.as_deref() == self.tokens.current() {
                     self.tokens.renew_before(now, opening.deadline);
                 } else {

@@ -35,7 +35,8 @@ pub(super) fn serve(site: &Site, stream: &Stream) -> io::Result<()> {
 
 /// Reads a request head, or its start if it is too large.
 fn read_head(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
-    let (mut head, mut reader) = (Vec::new(), reader.take(HEAD_MAX_BYTES));
+    let mut head = Vec::new();
+    let mut reader = reader.take(HEAD_MAX_BYTES);
     while !head.ends_with(b"\r\n\r\n") && reader.read_until(b'\n', &mut head)? > 0 {}
     Ok(head)
 }
@@ -50,7 +51,8 @@ fn parse(head: &[u8]) -> Result<Request, StatusCode> {
     for header in parsed.headers {
         fields.push(header.name.as_bytes(), header.value);
     }
-    let (method, target) = (parsed.method.unwrap_or_default(), parsed.path.unwrap_or_default());
+    let method = parsed.method.unwrap_or_default();
+    let target = parsed.path.unwrap_or_default();
     Ok(Request { method: method.into(), target: target.into(), fields })
 }
 

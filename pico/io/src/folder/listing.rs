@@ -16,7 +16,8 @@ pub(super) fn render(
     prefix: &str,
     target: &Target,
 ) -> io::Result<String> {
-    let (mut entries, mut omitted) = (BTreeMap::new(), 0_u64);
+    let mut entries = BTreeMap::new();
+    let mut omitted = 0_u64;
     for entry in directory.path.read_dir()? {
         let Ok(name) = entry?.file_name().into_string() else { continue };
         let Ok(ServableEntry { metadata, .. }) = root.find_child(directory, &name) else {
@@ -36,7 +37,8 @@ pub(super) fn render(
     }
     for ((is_file, name), len) in entries {
         let (slash, size) = if is_file { ("", format_size(len)) } else { ("/", String::new()) };
-        let (link, name) = (percent_encode(&name), escape_html(&name));
+        let link = percent_encode(&name);
+        let name = escape_html(&name);
         let _ = writeln!(page, "<tr><td><a href=\"{link}{slash}\">{name}{slash}</a><td>{size}");
     }
     page += "</table>\n";

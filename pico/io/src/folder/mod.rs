@@ -46,7 +46,8 @@ pub(crate) fn spawn(site: Site, listener: Listener) -> io::Result<()> {
     while release.try_send(()).is_ok() {}
     let accept = move || {
         while let Some(stream) = free.recv().ok().and_then(|()| listener.accept_blocking()) {
-            let (site, done) = (Arc::clone(&site), release.clone());
+            let site = Arc::clone(&site);
+            let done = release.clone();
             let serve = move || {
                 if connection::serve(&site, &stream).is_err() {
                     // A response that is cut short must not appear complete.

@@ -155,7 +155,8 @@ fn serve_file(
 ) -> io::Result<Response> {
     let (file, metadata) = root.open(found)?;
     let modified = metadata.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
-    let (modified, len) = (modified.unwrap_or_default(), metadata.len());
+    let modified = modified.unwrap_or_default();
+    let len = metadata.len();
     // Reproducible builds give all files the same time, so the tag also has the inode's change time.
     #[cfg(unix)]
     let changed = {

@@ -19,7 +19,8 @@ pub(super) fn is_hidden(path: &Path, metadata: &Metadata) -> bool {
 pub(super) fn open_below(root: &Path, below: &Path) -> io::Result<File> {
     let mut options = File::options();
     options.read(true).share_mode(SHARE_READ_WRITE).custom_flags(OPEN_DIRECTORY | OPEN_LINK);
-    let (mut path, mut pinned) = (root.to_owned(), Vec::new());
+    let mut path = root.to_owned();
+    let mut pinned = Vec::new();
     for name in below {
         path.push(name);
         let part = options.open(&path)?;

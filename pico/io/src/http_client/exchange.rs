@@ -82,11 +82,14 @@ impl Handle {
     /// for a protocol upgrade, and a gRPC request uses HTTP/2.
     pub fn send(&mut self, to: &[SocketAddr], head: RequestHead, body: Option<&[u8]>) -> Exchange {
         self.last_exchange_id += 1;
-        let (id, (sender, events)) = (self.last_exchange_id, channel());
-        let (race, body) = (AddressRace::new(to), body.map(BytesMut::from));
+        let id = self.last_exchange_id;
+        let (sender, events) = channel();
+        let race = AddressRace::new(to);
+        let body = body.map(BytesMut::from);
         self.client
             .send(Command::Send(id, Box::new(PendingRequest { race, head, body, events: sender })));
-        let (body, trailers) = (Vec::new(), Fields::new());
+        let body = Vec::new();
+        let trailers = Fields::new();
         Exchange { id, head: None, body, trailers, is_complete: false, events }
     }
 
@@ -107,12 +110,14 @@ impl Exchange {
     pub fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
         let action = self.events.recv_timeout(timeout).map_err(|_| Error::TimedOut)??;
         if let http1::Action::Response { head, end } = action {
-            (self.head, self.is_complete) = (Some(head), end);
+            self.head = Some(head);
+            self.is_complete = end;
         } else if let http1::Action::Data { bytes, end } = action {
             self.body.extend_from_slice(&bytes);
             self.is_complete = end;
         } else if let http1::Action::Trailers(fields) = action {
-            (self.trailers, self.is_complete) = (fields, true);
+            self.trailers = fields;
+            self.is_complete = true;
         }
         Ok(())
     }
@@ -159,9 +164,10 @@ impl Client {
             return;
         };
         race.start_next(|to| {
-            let (now, kind) = (io.clock.now(), head.fields.get("content-type").unwrap_or_default());
-            let (http2, tls) =
-                (kind.starts_with(b"application/grpc"), *transport != Transport::Plain);
+            let now = io.clock.now();
+            let kind = head.fields.get("content-type").unwrap_or_default();
+            let http2 = kind.starts_with(b"application/grpc");
+            let tls = *transport != Transport::Plain;
             let http = machine::Client::new(now, Arc::clone(limits), http2, tls);
             let conn = io.reserve(http, (exchange, events.clone()));
             io.actions.push_back(Action::Dial { conn, to, wire: *transport });
@@ -193,7 +199,8 @@ impl Client {
     /// Sends the request. No other connection has received it, so it is delivered at most once.
     fn on_established(&mut self, conn: ConnId) {
         let Some(held) = self.io.conns.get(conn) else { return };
-        let (exchange, stream) = (held.own.0, held.machine.next_stream().unwrap_or_default());
+        let exchange = held.own.0;
+        let stream = held.machine.next_stream().unwrap_or_default();
         self.io.timers.clear(Timer::Connect(conn));
         self.cancel_other_attempts(exchange, conn);
         let Some(PendingRequest { head, body, .. }) = self.pending.remove(&exchange) else {
@@ -287,7 +294,8 @@ impl App for Client {
         let Some(held) = self.io.conns.get(conn) else { return };
         if self.pending.contains_key(&held.own.0) {
             // Without a request, the only actions are those that close the connection.
-            let (exchange, fault) = (held.own.0, held.fault.unwrap_or(Fault::Reset));
+            let exchange = held.own.0;
+            let fault = held.fault.unwrap_or(Fault::Reset);
             self.close(conn);
             self.on_failure(exchange, conn, fault);
         } else if let http1::Action::Failed { reason, .. } = action {

@@ -111,9 +111,11 @@ impl Client {
 
     /// Sends a request and waits for the response, whatever its status.
     pub fn send(&mut self, mut request: Request) -> Result<Response, Error> {
-        let (clock, timeout) = (Clock::start(), self.timeout);
+        let clock = Clock::start();
+        let timeout = self.timeout;
         let left = || timeout.saturating_sub(clock.now() - Instant::ZERO);
-        let (first, mut tls) = (request.url.clone(), self.tls.clone());
+        let first = request.url.clone();
+        let mut tls = self.tls.clone();
         for _ in 0..=self.redirects_max {
             let response = self.send_once(&request, &tls, &left)?;
             if self.redirects_max == 0
@@ -156,7 +158,8 @@ impl Client {
             return Ok(known.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
         }
         // A lookup cannot be canceled, so it runs on a thread that can be abandoned.
-        let (resolve, (sender, resolved)) = (self.resolve, channel());
+        let resolve = self.resolve;
+        let (sender, resolved) = channel();
         spawn("pico-lookup", move || _ = sender.send(resolve(&host, port)))?;
         let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out");
         Ok(resolved.recv_timeout(timeout).map_err(timed_out)??)
@@ -185,7 +188,8 @@ impl Client {
         url: &Url,
         tls: &ClientTls,
     ) -> Result<(String, u16, Option<DialProfile>), Error> {
-        let (host, port) = (&url.host, url.port);
+        let host = &url.host;
+        let port = url.port;
         let tls = url.secure.then(|| self.tls_profile(tls, host)).transpose()?;
         let setting = if self.use_proxy { &self.proxy_url } else { &ProxyUrl::Off };
         let ProxyChoice::Via(proxy, _) = setting.choose((host, port), url.secure, env_var) else {

@@ -23,7 +23,8 @@ pub(crate) fn event(event: &Event) {
             info!(target: PROCESS, name, expires = utc(not_after), "certificate issued");
         }
         Event::OrderFailed { name, error: why, retry_at } => {
-            let (retry, hint) = (utc(retry_at), "any previous certificate remains in use");
+            let retry = utc(retry_at);
+            let hint = "any previous certificate remains in use";
             warn!(target: PROCESS, name, why, retry, hint, "cannot obtain a certificate");
         }
         Event::AccountReplaced { url: account } => {

@@ -37,7 +37,8 @@ pub fn event(event: &LogEvent) {
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
         LogEvent::Unregistered { endpoint, reason } => {
-            let (code, hint) = (reason.codes().code, mtu_hint(*reason));
+            let code = reason.codes().code;
+            let hint = mtu_hint(*reason);
             let reason = describe_tunnel_close(*reason);
             info!(target: UPSTREAM, %endpoint, code, %reason, hint, "upstream gone");
         }
@@ -56,7 +57,8 @@ pub fn event(event: &LogEvent) {
             info!(target: TUNNEL, %endpoint, %service, %node, hint, "asked to connect elsewhere");
         }
         LogEvent::Offline { endpoint, service, server, why, retry } => {
-            let (why, retry_ms) = (describe_outage(*why, endpoint), millis(*retry));
+            let why = describe_outage(*why, endpoint);
+            let retry_ms = millis(*retry);
             warn!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, "offline");
         }
         LogEvent::TunnelUp { endpoint, service, node, rtt } => {
@@ -163,7 +165,8 @@ fn tunnel_down(event: &LogEvent) {
     let LogEvent::TunnelDown { endpoint, service, node, server, why, retry } = event else {
         return;
     };
-    let (why, retry_ms) = (describe_outage(*why, endpoint), millis(*retry));
+    let why = describe_outage(*why, endpoint);
+    let retry_ms = millis(*retry);
     if node.is_empty() {
         let hint =
             "cannot open an additional tunnel; the existing tunnel still serves the endpoint";
@@ -184,7 +187,8 @@ fn agent_refused(event: &LogEvent) {
     };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
     let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
-    let (code, reason) = (reason.codes().code, describe_refusal(Port::Upstream, *reason));
+    let code = reason.codes().code;
+    let reason = describe_refusal(Port::Upstream, *reason);
     warn!(
         target: UPSTREAM,
         port = "upstream", %endpoint, subject, %peer, code, reason, suppressed, "refused"
@@ -204,7 +208,8 @@ fn request_denied(event: &LogEvent) {
 
 /// Logs a refused peer under the log target that corresponds to the port.
 fn peer_refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
-    let (code, reason) = (reason.codes().code, describe_refusal(port, reason));
+    let code = reason.codes().code;
+    let reason = describe_refusal(port, reason);
     for_port!(warn, port, %peer, code, reason, suppressed, "refused");
 }
 

@@ -15,7 +15,8 @@ macro_rules! log_event {
     ($part:expr, $event:expr) => {
         match $event {
             Event::ShortcutOpened { shortcut: Shortcut { endpoint, node, kind, .. }, .. } => {
-                let (node, kind) = (node.as_str(), kind.name());
+                let node = node.as_str();
+                let kind = kind.name();
                 info!(
                     target: $part.name(), endpoint = %endpoint_name(endpoint), node, kind,
                     "shortcut opened"
@@ -23,7 +24,9 @@ macro_rules! log_event {
             }
             Event::ShortcutClosed { shortcut, reason, .. } => {
                 let Shortcut { endpoint, node, kind, .. } = shortcut;
-                let (node, kind, code) = (node.as_str(), kind.name(), reason.codes().code);
+                let node = node.as_str();
+                let kind = kind.name();
+                let code = reason.codes().code;
                 info!(
                     target: $part.name(), endpoint = %endpoint_name(endpoint), node, kind, code,
                     %reason, "shortcut closed"
@@ -49,16 +52,11 @@ pub fn node_event(event: &Event) {
     } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
         let changed = (!fields.is_empty()).then(|| fields.join(","));
         info!(target: PROCESS, action, object, changed, role, actor, token_id, "audit");
-    } else if let Event::SuspendedAgentRefused { endpoint, peer, suppressed, .. } = event {
-        let suppressed = Some(*suppressed).filter(|count| *count > 0);
-        let (code, reason) = ("tenant_suspended", "the endpoint's tenant is suspended");
-        warn!(
-            target: UPSTREAM,
-            port = "upstream", %endpoint, %peer, code, reason, suppressed, "refused"
-        );
+    } else if matches!(event, Event::SuspendedAgentRefused { .. }) {
+        log_suspended_agent(event);
     } else if let Event::MalformedRequest { peer, cause, header, suppressed, .. } = event {
-        let (header, suppressed) =
-            (header.as_deref(), Some(*suppressed).filter(|count| *count > 0));
+        let header = header.as_deref();
+        let suppressed = Some(*suppressed).filter(|count| *count > 0);
         let hint = "the client's HTTP/2 stream was reset; correct the request in the client";
         warn!(target: PROCESS, %peer, why = cause, header, suppressed, hint, "malformed request");
     } else if matches!(event, Event::UsageFull) {
@@ -82,7 +80,8 @@ pub fn node_event(event: &Event) {
     } else if let Event::ClockSkewEnded { node, .. } = event {
         info!(target: CLUSTER, node, "clock skew ended");
     } else if let Event::AgentStateChanged { endpoint, upstream, state, .. } = event {
-        let (is_unhealthy, state) = (*state == AgentState::Unhealthy, state.name());
+        let is_unhealthy = *state == AgentState::Unhealthy;
+        let state = state.name();
         if is_unhealthy {
             warn!(
                 target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, state,
@@ -210,7 +209,8 @@ pub fn agent_event(event: &Event) {
         warn!(target: PROCESS, %endpoint, service, "service healthy again");
     } else if let Event::ServiceMismatch { endpoint, service, mismatch, role, .. } = event {
         // The agent's status output includes this event.
-        let (code, hint) = (mismatch.name(), super::mismatch::advice(*mismatch, service, *role));
+        let code = mismatch.name();
+        let hint = super::mismatch::advice(*mismatch, service, *role);
         warn!(target: Part::Service.name(), %endpoint, service, code, hint, "service mismatch");
     } else if let Event::HealthCheckStopped { endpoint, service, .. } = event {
         let hint = "MySQL and OpenSSH block hosts that connect without logging in; expose \
@@ -232,6 +232,17 @@ fn log_takeover(node: &str, previous: SocketAddr, addr: SocketAddr) {
     let hint = "unless the node has restarted at the new address, two nodes have the same ID and \
         the previous one exits; in that case, give each node a unique cluster.node-id";
     warn!(target: CLUSTER, node, %previous, %addr, hint, "node ID has moved to another address");
+}
+
+fn log_suspended_agent(event: &Event) {
+    let Event::SuspendedAgentRefused { endpoint, peer, suppressed, .. } = event else { return };
+    let suppressed = Some(*suppressed).filter(|count| *count > 0);
+    let code = "tenant_suspended";
+    let reason = "the endpoint's tenant is suspended";
+    warn!(
+        target: UPSTREAM,
+        port = "upstream", %endpoint, %peer, code, reason, suppressed, "refused"
+    );
 }
 
 /// Logs that the process or its disk has stood still.

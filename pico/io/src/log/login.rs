@@ -94,7 +94,8 @@ fn refused(error: &str, why: &str) {
 /// Explains why neither the addresses nor the groups of a user match a list.
 fn explain_denial(user: &Identity) -> String {
     let quoted: Vec<_> = user.groups.iter().map(|group| format!("'{group}'")).collect();
-    let (emails, groups) = (join_truncated(user.emails()), join_truncated(&quoted));
+    let emails = join_truncated(user.emails());
+    let groups = join_truncated(&quoted);
     let name = user.github_login.as_deref().unwrap_or_default();
     let unverified = user.unverified_email.as_deref().unwrap_or_default();
     let has_no_groups = groups.is_empty() && !user.are_groups_truncated && !user.are_groups_omitted;

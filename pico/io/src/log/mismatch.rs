@@ -9,7 +9,8 @@ pub fn advice(mismatch: Mismatch, service: &str, role: ServiceRole) -> String {
     // The name omits the default port of the scheme, which differs for the other scheme.
     let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
     let with_port = |port| if has_port { address.into() } else { format!("{address}:{port}") };
-    let (secure, plain): (String, String) = (with_port(80), with_port(443));
+    let secure: String = with_port(80);
+    let plain: String = with_port(443);
     let rejects_host = |key: &str, value: &str, default: &str| {
         let setting = match role {
             ServiceRole::Route => format!(",{key}={value} to its route"),

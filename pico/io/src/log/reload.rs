@@ -100,7 +100,8 @@ pub(crate) fn endpoints_unusable(why: &str) {
 
 /// Logs that a users file for HTTP Basic authentication was reloaded.
 pub(crate) fn users_reloaded(file: &Path) {
-    let (file, what) = (file.display(), "users-file has changed: its names and passwords hold");
+    let file = file.display();
+    let what = "users-file has changed: its names and passwords hold";
     let hint = "reloaded the users for HTTP Basic authentication";
     tracing::info!(target: PROCESS, %file, hint, "{what}");
 }
@@ -122,6 +123,7 @@ pub(crate) fn users_partly_invalid(why: &str) {
 
 /// Logs that a users file is valid but admits nobody.
 pub(crate) fn users_empty(file: &Path) {
-    let (file, hint) = (file.display(), "nobody can log in; add a line of the form NAME:PASSWORD");
+    let file = file.display();
+    let hint = "nobody can log in; add a line of the form NAME:PASSWORD";
     tracing::warn!(target: PROCESS, %file, hint, "users file has no users");
 }

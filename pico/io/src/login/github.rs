@@ -27,7 +27,8 @@ pub(super) fn identify(
     issuer: &str,
     tokens: &Value,
 ) -> Result<Identity, Error> {
-    let (api, token) = (api_url(issuer), access_token(tokens)?);
+    let api = api_url(issuer);
+    let token = access_token(tokens)?;
     let user = requests.get_json(&url(&api, "/user")?, Some(token))?;
     // A username can be changed and then taken by someone else, but the ID is permanent.
     let id = user["id"].as_u64().ok_or_else(|| Error::Invalid("the user has no ID".into()))?;

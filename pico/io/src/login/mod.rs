@@ -91,7 +91,8 @@ impl Provider {
             pkce_verifier: &"0".repeat(43),
             redirect_uri,
         };
-        let (mut rejection, mut doubt) = (None, None);
+        let mut rejection = None;
+        let mut doubt = None;
         for method in request.auth_methods(&metadata) {
             match request.send(requests, &metadata.token_url, method) {
                 Ok(_) | Err(Error::CodeRejected(_)) => return Ok(None),
@@ -152,7 +153,8 @@ impl Provider {
         let CodeExchange { code, pkce_verifier: verifier, nonce, redirect_uri, issuer, .. } =
             redemption;
         metadata.check_issuer(issuer.as_deref())?;
-        let (client_id, secret) = (&self.client_id, &self.secret_file.get().current);
+        let client_id = &self.client_id;
+        let secret = &self.secret_file.get().current;
         let request =
             TokenRequest { client_id, secret, code, pkce_verifier: verifier, redirect_uri };
         let tokens = self.request_tokens(requests, metadata, &request)?;
@@ -169,8 +171,8 @@ impl Provider {
         metadata: &Metadata,
         request: &TokenRequest<'_>,
     ) -> Result<Value, Error> {
-        let (mut methods, untried) =
-            (request.auth_methods(metadata), lock(&self.next_client_auth).take());
+        let mut methods = request.auth_methods(metadata);
+        let untried = lock(&self.next_client_auth).take();
         let first = untried.or(*lock(&self.client_auth));
         methods.sort_by_key(|method| Some(*method) != first);
         let mut errors = Vec::new();

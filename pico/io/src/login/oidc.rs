@@ -44,9 +44,11 @@ pub(super) fn discover(requests: &mut Requests<'_>, issuer: &str) -> Result<Meta
     // Google and Entra ID support `select_account` without listing it.
     let has_chooser = lists("prompt_values_supported", "select_account")
         .unwrap_or_else(|| ACCOUNT_CHOOSERS.iter().any(|prefix| issuer.starts_with(prefix)));
-    let (authorization, token) = (url("authorization_endpoint")?, url("token_endpoint")?);
+    let authorization = url("authorization_endpoint")?;
+    let token = url("token_endpoint")?;
     let userinfo = found["userinfo_endpoint"].is_string().then(|| url("userinfo_endpoint"));
-    let (userinfo, jwks) = (userinfo.transpose()?, url("jwks_uri")?);
+    let userinfo = userinfo.transpose()?;
+    let jwks = url("jwks_uri")?;
     let keys = Mutex::new(fetch_keys(requests, &jwks)?);
     Ok(Metadata {
         authorization_url: authorization,

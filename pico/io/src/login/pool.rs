@@ -28,8 +28,8 @@ impl Pool {
             return false;
         }
         if state.threads < THREADS_MAX {
-            let (shared, client) =
-                (Arc::clone(&self.0), state.idle_client.take().unwrap_or_else(new_client));
+            let shared = Arc::clone(&self.0);
+            let client = state.idle_client.take().unwrap_or_else(new_client);
             let is_started = spawn("pico-login", move || run_worker(&shared, client)).is_ok();
             state.threads += usize::from(is_started);
         }

@@ -40,17 +40,22 @@ impl Service {
         provider: Arc<Provider>,
         mailboxes: Mailboxes<Message>,
     ) -> io::Result<Arc<Self>> {
-        let (metadata, new_client) = (Mutex::default(), Client::new::<P>);
+        let metadata = Mutex::default();
+        let new_client = Client::new::<P>;
         let shared = Arc::new(Shared { provider, metadata, mailboxes, new_client });
-        let (discovering, (running, stopped)) = (Arc::clone(&shared), channel());
+        let discovering = Arc::clone(&shared);
+        let (running, stopped) = channel();
         spawn("pico-discovery", move || discovering.run_discovery(&stopped))?;
         Ok(Arc::new(Self { shared, pool: Pool::default(), _discovery: running }))
     }
 
     /// Starts to redeem a code. The worker that asked receives the result.
     pub(crate) fn redeem_code(&self, redemption: Box<CodeExchange>) {
-        let (shared, clock) = (Arc::clone(&self.shared), Clock::start());
-        let (deadline, worker, id) = (clock.now() + TIMEOUT, redemption.worker, redemption.id);
+        let shared = Arc::clone(&self.shared);
+        let clock = Clock::start();
+        let deadline = clock.now() + TIMEOUT;
+        let worker = redemption.worker;
+        let id = redemption.id;
         let reply = move |shared: &Shared, result: Result<Identity, Error>| {
             let result = result.map_err(|error| report_failure(&error));
             shared.mailboxes.send_to_worker(worker, ToWorker::CodeRedeemed(id, Box::new(result)));
@@ -66,7 +71,8 @@ impl Service {
 
     /// Applies changes of the secret file. Returns `true` if the file is invalid.
     pub(crate) fn reload_if_changed(&self) -> bool {
-        let (key, kept) = ("login.client-secret-file", "the previous secrets remain in use");
+        let key = "login.client-secret-file";
+        let kept = "the previous secrets remain in use";
         let apply = |_| {
             self.shared.publish_settings(None);
             log::file_reloaded(key, None);
@@ -78,8 +84,10 @@ impl Service {
 impl Shared {
     /// Repeats discovery, with exponential backoff after a failure, until `stopped` is closed.
     fn run_discovery(&self, stopped: &Receiver<()>) {
-        let (mut client, mut backoff) = (self.client(), RETRY_MIN);
-        let (issuer, mut last) = (&self.provider.issuer, None);
+        let mut client = self.client();
+        let mut backoff = RETRY_MIN;
+        let issuer = &self.provider.issuer;
+        let mut last = None;
         loop {
             let found = self.provider.discover(&mut Requests::new(&mut client, TIMEOUT));
             let outcome = found.map(|metadata| self.publish_settings(Some(metadata)));

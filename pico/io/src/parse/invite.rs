@@ -16,7 +16,8 @@ impl Fields {
     /// Finds the invite in `text`, which may be a whole message with line breaks in the invite.
     /// Returns `None` if nothing resembles an invite.
     pub fn find(text: &str) -> Result<Option<Self>, &'static str> {
-        let (text, mut found) = (text.as_bytes(), Ok(None));
+        let text = text.as_bytes();
+        let mut found = Ok(None);
         for (index, start) in invite_offsets(text).enumerate() {
             found = match (found, Self::decode(&text[start..])) {
                 _ if index == CANDIDATES_MAX => return Err(MULTIPLE_INVITES_MESSAGE),
@@ -50,7 +51,9 @@ impl Fields {
         let written = symbols.len();
         symbols.resize(written.next_multiple_of(8), b'A');
         let bytes = BASE32_NOPAD.decode(&symbols).map_err(|_| DAMAGED_MESSAGE)?;
-        let (mut fields, mut hash, mut rest) = (Vec::new(), Context::new(&SHA256), &bytes[..]);
+        let mut fields = Vec::new();
+        let mut hash = Context::new(&SHA256);
+        let mut rest = &bytes[..];
         while fields.len() < FIELDS_MAX {
             let (head @ &[tag, high, low], after) =
                 rest.split_first_chunk().ok_or(DAMAGED_MESSAGE)?;

@@ -194,7 +194,8 @@ impl FileErrors {
 
 /// Formats the first messages in line order, and counts the others.
 fn format_with_lines(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
-    let (file, more) = (file.display(), messages.len().saturating_sub(ERRORS_MAX));
+    let file = file.display();
+    let more = messages.len().saturating_sub(ERRORS_MAX);
     messages.sort_by_key(|(line, _)| *line);
     let first = messages
         .iter()

@@ -65,7 +65,8 @@ fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
     let invited = invited.map_err(|why| format!("{name}: {}: {why}", file.display()))?;
     let token = invited.unwrap_or(text);
     if Key::parse(&token).is_ok() {
-        let (file, make) = (file.display(), "create a token from it with pico token create");
+        let file = file.display();
+        let make = "create a token from it with pico token create";
         return Err(format!("{name}: {file} contains a signing key, not a token; {make}"));
     }
     Ok(token)

@@ -131,8 +131,11 @@ pub(crate) fn parser_options(
     values: usize,
 ) -> Options {
     let mut budget = Budget::default();
-    (budget.max_events, budget.max_nodes) = (3 * values, values);
-    (budget.max_aliases, budget.max_anchors, budget.max_merge_keys) = (values, values, values);
+    budget.max_events = 3 * values;
+    budget.max_nodes = values;
+    budget.max_aliases = values;
+    budget.max_anchors = values;
+    budget.max_merge_keys = values;
     // The parser copies a value once for each anchor that encloses it.
     budget.max_recorded_anchor_events = VALUES_MAX.min(100_000 + source.len());
     budget.enforce_alias_anchor_ratio = false;
@@ -273,7 +276,8 @@ impl Reader<'_> {
             Node::Null | Node::Text(_) | Node::NumberOrBool => vec![(String::new(), node)],
         };
         for (start, node) in rules {
-            let (key, position) = (key.referenced.into(), node.referenced.into());
+            let key = key.referenced.into();
+            let position = node.referenced.into();
             let value = match node.value {
                 Node::Null => Err("expected a value, or \"\" to remove the header".into()),
                 Node::Map(_) | Node::List(_) | Node::Text(_) | Node::NumberOrBool => {
@@ -305,7 +309,8 @@ impl Reader<'_> {
         is_list_item: bool,
         entries: &mut Vec<Entry>,
     ) {
-        let (key, position) = (key.referenced.into(), node.referenced.into());
+        let key = key.referenced.into();
+        let position = node.referenced.into();
         let expanded = |needed| match &node.value {
             Node::Map(pairs) if FIXED_PORT_KEYS.contains(&name) => {
                 self.flatten_mapping(pairs, needed)

@@ -12,8 +12,11 @@ pub(super) fn find_excessive_alias(source: &str, values_max: usize) -> Option<u6
         return None;
     }
     // The expanded size of each anchor, and the anchor and start of each open collection.
-    let (mut sizes, mut open) = (BTreeMap::new(), Vec::new());
-    let (mut total, mut added, mut allowed) = (0_usize, 0_usize, BASE_VALUE_BUDGET);
+    let mut sizes = BTreeMap::new();
+    let mut open = Vec::new();
+    let mut total = 0_usize;
+    let mut added = 0_usize;
+    let mut allowed = BASE_VALUE_BUDGET;
     let options = granit_parser::options! { emit_comments: false };
     // The deserializer stops at the same syntax error, and reports it.
     for (event, span) in Parser::new_from_str_with_options(source, options).map_while(Result::ok) {

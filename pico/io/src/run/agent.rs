@@ -51,7 +51,8 @@ impl Plan {
     /// one.
     pub fn new(mut agent: Agent, log_sink: LogSink) -> Result<Self, Failure> {
         let folders = Folders::start(&mut agent)?;
-        let (clock, seed) = (Clock::start(), process::random_seed()?);
+        let clock = Clock::start();
+        let seed = process::random_seed()?;
         let mailboxes = Mailboxes::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::BoundPort::new).transpose()?;
         let transports =
@@ -148,7 +149,8 @@ impl Plan {
         P::block_on(async {
             let signals = drain.is_some().then(P::signals).transpose()?;
             on_signals_installed();
-            let (mut driver, refused) = (Driver::<P, _>::new(machine, driver_config)?, &refused);
+            let mut driver = Driver::<P, _>::new(machine, driver_config)?;
+            let refused = &refused;
             let first = async move {
                 (&mut driver).await;
                 refused.set(driver.host().failed());
@@ -237,7 +239,8 @@ impl Plan {
         let mut workers = self.agent.workers.max(1);
         if self.reload.is_some() {
             // An edit of the file can correct a rejected endpoint or token.
-            (shared.keep_running, shared.can_refresh_token) = (true, true);
+            shared.keep_running = true;
+            shared.can_refresh_token = true;
         } else {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }

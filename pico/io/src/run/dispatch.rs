@@ -31,7 +31,8 @@ pub(super) fn for_node(
     clock: Clock,
     to: Recipients,
 ) -> Mailboxes<Message> {
-    let (replies, answers) = (mailboxes.clone(), mailboxes.clone());
+    let replies = mailboxes.clone();
+    let answers = mailboxes.clone();
     let hasher = Hasher::new(clock, move |result| {
         replies.send_to_workers(Message::Worker(ToWorker::PasswordChecked(result)));
     });

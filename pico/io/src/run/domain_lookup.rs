@@ -23,8 +23,8 @@ pub(super) fn start(lookup: DomainLookup, mailboxes: Mailboxes<Message>) {
 fn look_up(
     DomainLookup { host, proof_name, challenge, cluster, .. }: &DomainLookup,
 ) -> DomainRecords {
-    let (aliases, delegations) =
-        (query_cnames(host), challenge.as_deref().map_or(Some(vec![]), query_cnames));
+    let aliases = query_cnames(host);
+    let delegations = challenge.as_deref().map_or(Some(vec![]), query_cnames);
     let texts = proof_name.as_ref().and_then(|name| {
         query(name, TYPE::TXT, |record| {
             if let RData::TXT(text) = record.rdata { String::try_from(text).ok() } else { None }

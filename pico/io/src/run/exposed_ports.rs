@@ -32,8 +32,8 @@ struct Mark {
 
 impl ExposedPorts {
     pub(super) fn new(agent: &Agent, clock: Clock) -> Self {
-        let (inspector_port, linger) =
-            (agent.inspector.bound_port, agent.settings.grace + HANDOVER_MARGIN);
+        let inspector_port = agent.inspector.bound_port;
+        let linger = agent.settings.grace + HANDOVER_MARGIN;
         let exposed = Self { clock, inspector_port, linger, marks: Mutex::default() };
         exposed.update(agent);
         exposed
@@ -153,7 +153,8 @@ mod tests {
     fn port_stays_marked_as_exposed_while_its_removed_listener_drains() {
         let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = service.local_addr().unwrap().port();
-        let (clock, linger) = (Clock::start(), Duration::from_secs(10));
+        let clock = Clock::start();
+        let linger = Duration::from_secs(10);
         let exposed = ExposedPorts { clock, inspector_port: None, linger, marks: Mutex::default() };
         // The listener is removed, added again, and removed for good after 21 seconds.
         for (seconds, has_listener, is_marked) in [

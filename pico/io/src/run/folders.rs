@@ -16,7 +16,8 @@ pub(super) struct Folders(Vec<(Site, u16)>);
 impl Folders {
     /// Starts a server for each folder of an agent that is not running yet.
     pub(super) fn start(agent: &mut Agent) -> io::Result<Self> {
-        let (mut folders, mut dialers) = (Self::default(), agent.dialers.clone());
+        let mut folders = Self::default();
+        let mut dialers = agent.dialers.clone();
         folders.attach(agent, |dialer| {
             dialers.push(Arc::new(dialer));
             u16::try_from(dialers.len() - 1).ok()

@@ -42,7 +42,8 @@ pub(super) fn watch(
     login: Option<Arc<Service>>,
     mut config: Option<ConfigMonitor>,
 ) -> io::Result<Option<Watcher>> {
-    let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
+    let ports = server.tls_ports.clone();
+    let auth_ports = server.auth_ports.clone();
     let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
@@ -87,7 +88,8 @@ pub(super) fn watch(
             ));
         }
         if let Some(file) = &cluster_keys {
-            let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
+            let key = "cluster.keys-file";
+            let kept = "the previous keys remain in use";
             let apply = |keys: Keyring| {
                 let count = keys.len();
                 transports.set_cluster_keys(&keys);
@@ -114,7 +116,8 @@ pub(super) fn watch(
             invalid.extend(keys.into_iter().map(String::from));
         }
         if let Some(file) = &error_page {
-            let (key, kept) = ("proxy.error-page", "the previous page remains in use");
+            let key = "proxy.error-page";
+            let kept = "the previous page remains in use";
             let apply = |page| {
                 mailboxes.send_to_control_plane(ToControlPlane::ErrorPage(page));
                 log::file_reloaded(key, None);
@@ -187,7 +190,8 @@ fn status_reporter() -> impl FnMut(&Mailboxes<Message>, Vec<String>, usize, Opti
 
 /// Returns a function that sends the digests of the login settings if they have changed.
 fn login_digest_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
-    let (digests, mut reported) = (server.login_digests.clone(), Vec::new());
+    let digests = server.login_digests.clone();
+    let mut reported = Vec::new();
     move |mailboxes: &Mailboxes<Message>| {
         let current = digests.current();
         if current != reported {

@@ -304,7 +304,8 @@ impl Plan {
         let verifier = self.start_verifier::<P>()?;
         let files = Arc::clone(&config.certificate_files);
         drop(config);
-        let (transports, mailboxes) = (self.transports.clone(), self.mailboxes.clone());
+        let transports = self.transports.clone();
+        let mailboxes = self.mailboxes.clone();
         let monitor = self.config_monitor.take();
         let watcher =
             node_files::watch(&self.server, transports, mailboxes, files, invites, login, monitor)?;
@@ -399,10 +400,12 @@ impl Plan {
     /// Starts the token verifier thread, if any port requires tokens. Browser login needs it too,
     /// because it passes revocations to the workers.
     fn start_verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
-        let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
+        let mut threads = Threads::default();
+        let ports = self.server.auth_ports.clone();
         if !ports.is_empty() || self.server.login.is_some() {
-            let (clock, workers, fetch) =
-                (self.clock, self.server.workers, fetcher::<P>(self.mailboxes.clone()));
+            let clock = self.clock;
+            let workers = self.server.workers;
+            let fetch = fetcher::<P>(self.mailboxes.clone());
             let driver_config = DriverConfig::plain(clock, &self.mailboxes, Address::Verifier);
             let make = move || Verifier::new(clock.now(), ports, workers, fetch);
             threads.spawn::<P, _>("pico-tokens", driver_config, make, |_| ())?;

@@ -43,7 +43,8 @@ impl WatchedFile {
             Ok(_) | Err(_) => text::read(&self.path, FILE_MAX),
         };
         if found != self.last_contents {
-            (self.last_contents, self.state) = (found, State::Changed);
+            self.last_contents = found;
+            self.state = State::Changed;
             return DEBOUNCE_TIME;
         }
         if matches!(self.state, State::Applied) {

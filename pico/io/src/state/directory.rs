@@ -92,7 +92,8 @@ impl<F: FileSystem> StateDir<F> {
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {
         self.file = None;
-        let (new, body) = (self.path.join(NEW_RECORDS_FILE), encode(records));
+        let new = self.path.join(NEW_RECORDS_FILE);
+        let body = encode(records);
         let header = Header::EMPTY.extend(&body);
         let mut file = self.fs.create(&new)?;
         file.write_all(&header.encode())?;

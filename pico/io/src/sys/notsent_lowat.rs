@@ -43,7 +43,8 @@ impl NotSentLowat {
         if self.written < DEFAULT_LIMIT {
             return None;
         }
-        let (round_trip, span) = (round_trip().unwrap_or_default(), now - self.interval_start);
+        let round_trip = round_trip().unwrap_or_default();
+        let span = now - self.interval_start;
         if span <= round_trip {
             return None;
         }
@@ -90,7 +91,8 @@ mod tests {
     /// Simulates one second of writes at each rate (in KiB per 10 ms) and returns the limits that
     /// are set.
     fn bounds(round_trip: Option<u64>, rates: &[usize]) -> Vec<u32> {
-        let (mut lowat, mut now) = (NotSentLowat::default(), Instant::ZERO);
+        let mut lowat = NotSentLowat::default();
+        let mut now = Instant::ZERO;
         let writes = rates.iter().flat_map(|rate| [rate * 1024; 100]);
         let record_write = |count| {
             now = now + Duration::from_millis(10);

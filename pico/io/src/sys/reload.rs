@@ -194,7 +194,8 @@ fn read_uncached(file: &Path) -> Result<Vec<u8>, String> {
 /// Reads `source` to its end. Fails if it has more than `max_bytes`, a multiple of 1 KiB, because
 /// a truncated file can look valid and lack a restriction.
 pub fn read_all(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
-    let (mut bytes, mut source) = (Vec::new(), source.take(max_bytes + 1));
+    let mut bytes = Vec::new();
+    let mut source = source.take(max_bytes + 1);
     source.read_to_end(&mut bytes)?;
     if source.limit() > 0 {
         return Ok(bytes);

@@ -143,7 +143,9 @@ impl SendQueueLimit {
             if self.blocked {
                 self.limit = self.measured_limit(span).max(self.limit / 2);
             }
-            (self.period_start, self.written, self.blocked) = (now, 0, false);
+            self.period_start = now;
+            self.written = 0;
+            self.blocked = false;
         }
         self.written = self.written.saturating_add(count);
         if self.limit < DEFAULT_LIMIT {

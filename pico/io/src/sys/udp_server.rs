@@ -36,7 +36,8 @@ impl UdpServer {
         socket: UdpSocket,
         respond: impl Fn(SocketAddr, &[u8]) -> Option<Bytes> + Send + 'static,
     ) -> io::Result<Self> {
-        let (address, socket) = (socket.local_addr()?, Socket::new(socket)?);
+        let address = socket.local_addr()?;
+        let socket = Socket::new(socket)?;
         let is_stopped = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_stopped);
         let thread = spawn(name, move || {
@@ -94,7 +95,8 @@ impl Socket {
     }
 
     fn reply(&self, request: &RecvMeta, contents: &[u8]) -> io::Result<()> {
-        let (destination, src_ip) = (request.addr, request.dst_ip);
+        let destination = request.addr;
+        let src_ip = request.dst_ip;
         let Some(state) = &self.state else {
             return self.socket.send_to(contents, destination).map(drop);
         };

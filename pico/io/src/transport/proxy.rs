@@ -222,7 +222,8 @@ mod tests {
             ("http_proxy", "five"),
             ("HTTP_PROXY", "six"),
         ];
-        let (server, local) = (("pico.example.com", 443), ("127.0.0.1", 443));
+        let server = ("pico.example.com", 443);
+        let local = ("127.0.0.1", 443);
         for (from, tls, expected) in [
             (0, true, "one https_proxy"),
             (1, true, "two HTTPS_PROXY"),

@@ -65,12 +65,14 @@ impl Receiver {
         let (sender, deliveries) = mpsc::channel::<Delivery>();
         let deliveries = Arc::new(Mutex::new(deliveries));
         for _ in 0..Delivery::CONCURRENCY {
-            let (receiver, report) = (self.clone(), report.clone());
+            let receiver = self.clone();
+            let report = report.clone();
             let deliveries = Arc::clone(&deliveries);
             let next = move || lock(&deliveries).recv().ok();
             spawn("pico-webhook", move || {
                 let mut client = Client::new::<P>();
-                (client.tls, client.redirects_max) = (receiver.tls.clone(), 0);
+                client.tls = receiver.tls.clone();
+                client.redirects_max = 0;
                 client.connect_timeout = CONNECT_TIMEOUT;
                 while let Some(delivery) = next() {
                     let result = receiver.send(&mut client, &delivery);
@@ -146,7 +148,8 @@ mod tests {
     #[test]
     fn the_signature_matches_the_vector_in_the_specification() {
         let secret = BASE64.decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        let id = "msg_p5jXN8AQM9LWM0D4loKWxJek";
+        let body = r#"{"test": 2432232314}"#;
         let expected = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
         assert_eq!(sign(&secret, id, 1_614_265_330, body), expected);
     }

@@ -189,7 +189,8 @@ impl Fetch {
     /// `changed`. The replica keeps its retention limits. On error, neither argument is modified.
     pub fn finish(self, old: &mut Replica, changed: &mut Vec<Op>) -> Result<(), FetchError> {
         self.expect_stage(Stage::Done)?;
-        let (held, came) = (old.head(), self.entries.head());
+        let held = old.head();
+        let came = self.entries.head();
         if came < held {
             return Err(FetchError::Older { held, came });
         }

@@ -129,8 +129,8 @@ impl<'a> AgentProcess<'a> {
 impl View<'_> {
     /// Returns up to `limit` connected agents, sorted by name.
     pub(crate) fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
-        let (now_ms, links) =
-            (self.to_unix_millis(now).unix, self.agent_entries(filter.endpoint.as_ref()));
+        let now_ms = self.to_unix_millis(now).unix;
+        let links = self.agent_entries(filter.endpoint.as_ref());
         let all = AgentProcess::group_entries(&links);
         let count = |counts: &dyn Fn(&AgentProcess<'_>) -> bool| {
             all.iter().filter(|process| counts(process)).count()

@@ -104,7 +104,8 @@ fn repetition_items(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<It
     let series =
         log.entries.iter().filter(|entry| entry.kind <= Kind::Unhealthy && entry.count > 1);
     let item = |entry: &Entry| {
-        let (at, who) = (entry.first_started_at, Participants::from_entry(entry, nodes));
+        let at = entry.first_started_at;
+        let who = Participants::from_entry(entry, nodes);
         let is_steady = |period: &Period<'_>| {
             period.first.entry.agent.process_key() == entry.agent.process_key()
                 && period.first.start() <= entry.first_started_at
@@ -135,8 +136,8 @@ pub(super) fn refusal_items(log: &Log, nodes: &Nodes) -> Vec<Item> {
     entries.sort_by_key(|entry| (&entry.agent.subject, entry.cause, entry.first_started_at));
     let mut items: Vec<Item> = Vec::new();
     for entry in entries {
-        let (cause, who) =
-            (entry.cause.unwrap_or(Cause::Unknown), Participants::from_entry(entry, nodes));
+        let cause = entry.cause.unwrap_or(Cause::Unknown);
+        let who = Participants::from_entry(entry, nodes);
         let item = Item::with_cause(entry.first_started_at, "refused", cause, who);
         let item = Item { last_ms: entry.last_started_at, count: entry.count, ..item };
         let continues = |before: &&mut Item| {
@@ -193,8 +194,8 @@ fn without_duplicates(mut items: Vec<Item>) -> Vec<Item> {
             && item.who.node != kept.who.node
             && item.at_ms <= kept.last_ms + 1_000;
         if is_same {
-            (kept.last_ms, kept.count) =
-                (kept.last_ms.max(item.last_ms), kept.count.max(item.count));
+            kept.last_ms = kept.last_ms.max(item.last_ms);
+            kept.count = kept.count.max(item.count);
         }
         is_same
     });

@@ -122,7 +122,8 @@ fn correct_abrupt_close_causes(spans: &mut [Span<'_>]) {
     let mut latest: BTreeMap<_, (Millis, Millis)> = BTreeMap::new();
     for span in spans.iter().filter(|span| span.entry.kind == Kind::Tunnel) {
         let (start, until) = latest.entry(span.entry.agent.process_key()).or_default();
-        (*start, *until) = (span.start().max(*start), span.end_or_max().max(*until));
+        *start = span.start().max(*start);
+        *until = span.end_or_max().max(*until);
     }
     for Span { entry, end } in spans {
         if let Some((at, cause @ Cause::AgentKilled)) = end

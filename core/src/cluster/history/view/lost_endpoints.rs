@@ -34,8 +34,8 @@ impl View<'_> {
             let refusal =
                 refused.and(summary.last_refusal_cause).filter(|refusal| *refusal != cause);
             let is_lost = cause != Cause::Shutdown || refusal.is_some();
-            let (owner, lifetime) =
-                (summary.owner, offline_since.saturating_sub(summary.oldest_start));
+            let owner = summary.owner;
+            let lifetime = offline_since.saturating_sub(summary.oldest_start);
             let loss = LostEndpoint {
                 endpoint,
                 offline_since,

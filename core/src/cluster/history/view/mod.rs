@@ -94,7 +94,9 @@ type Item = api::Item<Cause>;
 impl Item {
     /// Creates an item that a node has observed once.
     fn new(at_ms: Millis, event: &'static str, message: &str, who: Participants) -> Self {
-        let (event, message, source) = (event.into(), message.into(), "node".into());
+        let event = event.into();
+        let message = message.into();
+        let source = "node".into();
         Self {
             at_ms,
             last_ms: at_ms,
@@ -115,11 +117,13 @@ impl Item {
 
     /// Adds other occurrences of the same event. The latest one provides the details.
     fn merge(&mut self, other: Self) {
-        let (at_ms, count) = (self.at_ms.min(other.at_ms), self.count.saturating_add(other.count));
+        let at_ms = self.at_ms.min(other.at_ms);
+        let count = self.count.saturating_add(other.count);
         if other.last_ms > self.last_ms {
             *self = other;
         }
-        (self.at_ms, self.count) = (at_ms, count);
+        self.at_ms = at_ms;
+        self.count = count;
     }
 }
 
@@ -213,6 +217,7 @@ fn non_empty(text: &str) -> Option<String> {
 
 /// Returns whether `text` contains `part`, ignoring the case of ASCII letters.
 fn contains_ignore_case(text: &str, part: &str) -> bool {
-    let (text, part) = (text.as_bytes(), part.as_bytes());
+    let text = text.as_bytes();
+    let part = part.as_bytes();
     part.is_empty() || text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
 }

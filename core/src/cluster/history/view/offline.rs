@@ -28,7 +28,8 @@ impl View<'_> {
         filter: &OfflineFilter,
         window: Window,
     ) -> Page<Option<Row>> {
-        let ((from, now), suspects) = (self.query_period(now, window), self.failure_index());
+        let (from, now) = self.query_period(now, window);
+        let suspects = self.failure_index();
         let is_wanted = |row: &Row| {
             let refusal = row.last_refusal.as_ref();
             let has_reason =
@@ -65,8 +66,8 @@ impl View<'_> {
 
     fn offline_row(&self, now: Millis, id: &EndpointId, suspects: &FailureIndex) -> Option<Row> {
         let log = self.store.get(id)?;
-        let (lifetime, refusals) =
-            (Lifetime::from_log(&log, &self.nodes), refusal_items(&log, &self.nodes));
+        let lifetime = Lifetime::from_log(&log, &self.nodes);
+        let refusals = refusal_items(&log, &self.nodes);
         let (since_ms, reason, who) = if let Some(last) = lifetime.last_tunnel() {
             // The routes change before the record does.
             let (since, cause) = last.end.unwrap_or((now, Cause::Unknown));

@@ -46,7 +46,9 @@ pub(in crate::cluster::history) fn webhook_body(
         (None, end) => end.map_or(Millis::MAX, |(end, _)| end.abs_diff(at)),
     });
     let (year, month, day) = UnixTime::from_unix(at / 1_000).date();
-    let (hour, minute, second) = (at / 3_600_000 % 24, at / 60_000 % 60, at / 1_000 % 60);
+    let hour = at / 3_600_000 % 24;
+    let minute = at / 60_000 % 60;
+    let second = at / 1_000 % 60;
     let body = Body {
         id,
         r#type: if notice.recovered_at.is_some() { "endpoint.online" } else { "endpoint.offline" },

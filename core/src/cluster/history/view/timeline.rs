@@ -39,18 +39,29 @@ pub(super) fn segments(
         }
     }
     edges.sort_by_key(|(time, ..)| *time);
-    let (mut online, mut paused, mut unhealthy, mut flapping) = (0, 0, 0, 0);
-    let (mut reason, mut segments) = (None, Vec::<Segment>::new());
+    let mut online = 0;
+    let mut paused = 0;
+    let mut unhealthy = 0;
+    let mut flapping = 0;
+    let mut reason = None;
+    let mut segments = Vec::<Segment>::new();
     for (index, &(time, state, change, cause)) in edges.iter().enumerate() {
         match state {
-            State::Online => (online, reason) = (online + change, cause),
-            State::Flapping => (flapping, reason) = (flapping + change, cause.or(reason)),
+            State::Online => {
+                online += change;
+                reason = cause;
+            }
+            State::Flapping => {
+                flapping += change;
+                reason = cause.or(reason);
+            }
             State::Paused => paused += change,
             State::Unhealthy => unhealthy += change,
             State::Offline | State::Unknown => reason = reason.or(cause),
         }
         let next = edges.get(index + 1).map(|(time, ..)| *time);
-        let (from_ms, to_ms) = (time.max(from), next.map_or(now, |next| next.min(now)));
+        let from_ms = time.max(from);
+        let to_ms = next.map_or(now, |next| next.min(now));
         let (state, reason) = match online {
             1.. if online > paused + unhealthy => (State::Online, None),
             1.. if unhealthy > 0 => (State::Unhealthy, None),
@@ -77,8 +88,8 @@ pub(super) fn availability(segments: &[Segment]) -> Option<f64> {
         let counted = segments.iter().filter(|segment| counts(segment.state));
         counted.map(|segment| u128::from(segment.to_ms - segment.from_ms)).sum()
     };
-    let (online, known) =
-        (total(|state| state == State::Online), total(|state| state != State::Unknown));
+    let online = total(|state| state == State::Online);
+    let known = total(|state| state != State::Unknown);
     let millionths = u32::try_from((online * 1_000_000).checked_div(known)?).ok()?;
     Some(f64::from(millionths) / 1e6)
 }

@@ -115,7 +115,8 @@ impl View<'_> {
 
     /// Returns each failure once, with its repetitions on all nodes.
     fn failures(&self) -> BTreeMap<&UnattributedFailure, Item> {
-        let (now, mut items) = (self.now().unix, BTreeMap::<_, Item>::new());
+        let now = self.now().unix;
+        let mut items = BTreeMap::<_, Item>::new();
         let own = self.tenant.name.into_iter().flat_map(|_| self.summaries());
         let addresses: BTreeSet<_> =
             own.flat_map(|(_, summary, _)| &summary.addresses).copied().collect();
@@ -128,10 +129,12 @@ impl View<'_> {
             for series in strangers.0.iter().filter(is_listed) {
                 let UnattributedFailure { address, cause, subject, .. } = &series.failure;
                 let node = self.nodes.name(*node).map(String::from);
-                let (address, subject) = (Some(*address), non_empty(subject));
+                let address = Some(*address);
+                let subject = non_empty(subject);
                 let who = Participants { node, address, subject, ..Participants::default() };
                 let mut item = Item::with_cause(series.first_seen, "refused", *cause, who);
-                (item.last_ms, item.count) = (series.last_seen, series.count);
+                item.last_ms = series.last_seen;
+                item.count = series.count;
                 if series.failure.on_proxy_port && *cause == Cause::CertificateRejected {
                     item.message = "an agent or a client rejected the node's certificate".into();
                 }

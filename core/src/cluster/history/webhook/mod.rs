@@ -177,9 +177,11 @@ impl Webhook {
         if let Some(watch) = self.watched.get_mut(endpoint) {
             watch.failures = if outcome == Outcome::Accepted { 0 } else { watch.failures + 1 };
             if watch.failures >= ATTEMPTS_MAX {
-                let (endpoint, id) = (endpoint.clone(), notice.event_id());
+                let endpoint = endpoint.clone();
+                let id = notice.event_id();
                 cx.actions.push_back(Action::Event(Event::WebhookAbandoned { endpoint, id }));
-                (progress, watch.failures) = (Some(DeliveryState::Done), 0);
+                progress = Some(DeliveryState::Done);
+                watch.failures = 0;
             } else if watch.failures > 0 {
                 watch.retry_at = now + BACKOFF.delay(watch.failures - 1);
                 if watch.failures > 1 {
@@ -205,7 +207,8 @@ impl Webhook {
         }
         while let Some(endpoint) = self.queue.pop(now, self.in_flight.len()) {
             let Some((notice, log)) = self.evaluate(cx, &endpoint) else { continue };
-            let (id, is_probe) = (notice.event_id(), self.is_isolated);
+            let id = notice.event_id();
+            let is_probe = self.is_isolated;
             let body = if self.options.is_text_only {
                 view::webhook_text_body(&endpoint, &notice)
             } else {
@@ -233,7 +236,8 @@ impl Webhook {
     ) -> Option<(Notification, Log)> {
         let is_busy = self.in_flight.contains_key(endpoint);
         let watch = self.watched.get_mut(endpoint).filter(|_| !is_busy)?;
-        let (now, mut log) = (cx.now.instant, cx.store.get(endpoint).unwrap_or_default());
+        let now = cx.now.instant;
+        let mut log = cx.store.get(endpoint).unwrap_or_default();
         let Some(notice) = log.notification.filter(Notification::is_pending) else {
             self.detect_state_change(cx, endpoint, log);
             return None;
@@ -277,7 +281,8 @@ impl Webhook {
     /// event, waits, or stops watching.
     fn detect_state_change(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId, mut log: Log) {
         let Some(watch) = self.watched.get_mut(endpoint) else { return };
-        let (now, open) = (cx.now.instant, log.notification.filter(Notification::is_outage));
+        let now = cx.now.instant;
+        let open = log.notification.filter(Notification::is_outage);
         // Even if there is nothing to report, the downtime is kept until then.
         if watch.stable_at > now {
             return self.evaluation_schedule.add(endpoint, watch.stable_at);
@@ -295,8 +300,9 @@ impl Webhook {
             return self.evaluation_schedule.add(endpoint, now + REPLICATION_DELAY);
         }
         let version = log.notification.map_or(0, |notice| notice.version + 1);
-        let (delivery_state, author, created) =
-            (DeliveryState::Unsent, cx.nodes.local_id(), cx.now.unix);
+        let delivery_state = DeliveryState::Unsent;
+        let author = cx.nodes.local_id();
+        let created = cx.now.unix;
         let changed = created.saturating_sub(millis(now.since(watch.changed_at)));
         let notice = if let Some(open) = open {
             let recovered_at =
@@ -339,7 +345,8 @@ impl Webhook {
         }
         log.notification = notice;
         cx.store.put(cx.now, cx.nodes, endpoint, log, Urgency::High);
-        (watch.event_created_at, watch.retry_at) = (Some(now), now + REPLICATION_DELAY);
+        watch.event_created_at = Some(now);
+        watch.retry_at = now + REPLICATION_DELAY;
         self.evaluation_schedule.add(endpoint, watch.retry_at);
     }
 }

@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn usage_that_does_not_fit_is_reported_and_written_once_there_is_room() {
-        let (mut ledger, registry) = (ledger(3), Registry::default());
+        let mut ledger = ledger(3);
+        let registry = Registry::default();
         let options =
             records::Options { max_bytes_per_kind: 80, ..records::Options::new(InstanceId(1)) };
         let mut records = records::Machine::new(options);

@@ -18,12 +18,16 @@ pub(super) type Cell = (u64, u32);
 impl Page {
     /// Returns `None` for a tombstone or a malformed value.
     pub(super) fn decode(record: &Record) -> Option<Self> {
-        let (mut cursor, mut page) = (Cursor::new(record.value.as_ref()?), Self::default());
+        let mut cursor = Cursor::new(record.value.as_ref()?);
+        let mut page = Self::default();
         while !cursor.is_empty() {
             let day = cursor.read_varint().ok().filter(|day| (1..=31).contains(day))?;
             let writer = u32::from_be_bytes(cursor.read_array().ok()?);
             let mut next = || cursor.read_varint().ok();
-            let (requests, connections, bytes_in, bytes_out) = (next()?, next()?, next()?, next()?);
+            let requests = next()?;
+            let connections = next()?;
+            let bytes_in = next()?;
+            let bytes_out = next()?;
             page.0.insert((day, writer), Totals { requests, connections, bytes_in, bytes_out });
         }
         Some(page)

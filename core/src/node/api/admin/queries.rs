@@ -95,15 +95,14 @@ enum LocalProgress {
 
 impl Queries {
     pub(in crate::node) fn new(workers: u16, config: Arc<NodeConfig>) -> Self {
-        let (open, worker_counters, actions) = Default::default();
         Self {
-            open,
+            open: BTreeMap::new(),
             last_id: 0,
             peer_requests_in_flight: 0,
-            worker_counters,
+            worker_counters: WorkerCounters::new(),
             workers,
             config,
-            actions,
+            actions: VecDeque::new(),
         }
     }
 
@@ -128,7 +127,8 @@ impl Queries {
             return self.refuse(request.id, Reason::UnknownNode);
         }
         self.last_id += 1;
-        let (id, limits) = (self.last_id, &self.config.limits);
+        let id = self.last_id;
+        let limits = &self.config.limits;
         let workers = if is_local && job.queries_workers() { self.workers } else { 0 };
         let ask = |worker| Action::QueryWorker(WorkerId(worker), id, Arc::clone(&request));
         self.actions.extend((0..workers).map(ask));

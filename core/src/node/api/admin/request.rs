@@ -92,7 +92,8 @@ impl Caller {
 impl Request {
     /// Creates a request without a body. The worker sets the ID and the times.
     pub fn new(caller: Caller, operation: Operation) -> Self {
-        let (id, body) = ((WorkerId(0), QueryId(0)), Bytes::new());
+        let id = (WorkerId(0), QueryId(0));
+        let body = Bytes::new();
         Self { id, caller, operation, body, received_at: 0, deadline: Instant::ZERO }
     }
 

@@ -197,7 +197,8 @@ fn has_method(head: &RequestHead, method: &str) -> bool {
 
 /// Returns the segments of `path` in the places of `{}`, if the other segments match.
 fn match_segments<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
-    let (mut segments, mut names) = (path.split('/'), Vec::new());
+    let mut segments = path.split('/');
+    let mut names = Vec::new();
     for expected in pattern.split('/') {
         let segment = segments.next()?;
         if expected == "{}" && !segment.is_empty() {
@@ -283,7 +284,8 @@ fn parse_status_query(
     parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
 ) -> Result<Route, Reason> {
     let mut parameters = Parameters::from_query(target.query)?;
-    let (node, query) = (parameters.take_node()?, parse(&mut parameters));
+    let node = parameters.take_node()?;
+    let query = parse(&mut parameters);
     let tenant = parameters.take_tenant(target.for_tenants)?;
     parameters.reject_unknown()?;
     // No valid value needs encoding, and older nodes do not decode these queries.
@@ -329,9 +331,10 @@ fn parse_renewal(target: &RouteMatch<'_>) -> Result<Route, Reason> {
 
 /// Parses a request to add or remove a revocation. `endpoint` is the meaning of that parameter.
 fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route, Reason> {
-    let (removes, disconnects) =
-        (target.head.method == Method::DELETE, endpoint == Revoked::Tunnels);
-    let (mut names, mut issuer) = (Vec::new(), None);
+    let removes = target.head.method == Method::DELETE;
+    let disconnects = endpoint == Revoked::Tunnels;
+    let mut names = Vec::new();
+    let mut issuer = None;
     let mut lasts =
         if disconnects { DISCONNECT_RETENTION_SECONDS } else { REVOCATION_RETENTION_SECONDS };
     for (key, value) in Parameters::from_query(target.query)?.into_pairs() {

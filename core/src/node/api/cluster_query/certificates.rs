@@ -30,7 +30,8 @@ impl ClusterQuery for CertificatesQuery {
             let why = "parameter state: expected pending, valid, failing or expired";
             return Err(QueryError::new(Reason::InvalidQuery, why));
         }
-        let (after, name) = (parameters.take("after"), parameters.take("name"));
+        let after = parameters.take("after");
+        let name = parameters.take("name");
         Ok(Self { limit: parameters.take_limit()?, after, name, state })
     }
 

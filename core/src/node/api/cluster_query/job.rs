@@ -1,13 +1,14 @@
 //! A query of any type, together with the parts of its result.
 
 use super::response::{self, JsonResponse, MissingNodes, NodePart};
-use super::{ClusterQuery, Context, PART_PREFIX, Parameters, QueryError, percent_decoded};
+use super::{
+    ClusterQuery, Context, PART_PREFIX, Parameters, QueryError, WorkerView, percent_decoded,
+};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::MissingReason;
 use crate::node::api::admin::Operation;
-use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::status_query::StatusQuery;
 use crate::node::model::status::{self, PREFIX};
@@ -125,7 +126,8 @@ impl ClusterJob {
         let mut parameters = Parameters::from_query(target.split_once('?').unwrap_or_default().1)?;
         let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
         let query = Box::new((Q::parse(&rest, &mut parameters)?, Q::Part::default()));
-        let (only, tenant) = (parameters.take_node()?, parameters.take_tenant(has_tenant_filter)?);
+        let only = parameters.take_node()?;
+        let tenant = parameters.take_tenant(has_tenant_filter)?;
         parameters.reject_unknown()?;
         let name = target.strip_prefix("/status/").unwrap_or_default();
         let peer_target = format!("{PREFIX}{PART_PREFIX}{name}");

@@ -1,9 +1,8 @@
 //! `/status/cluster`: the health of each node, as that node reports it.
 
-use super::{ClusterQuery, Context, Parameters, QueryError};
+use super::{ClusterQuery, Context, Parameters, QueryError, WorkerView};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
-use crate::node::api::cluster_query::WorkerView;
 use crate::node::api::node_view::NodeView;
 use crate::node::model::status::Paging;
 use crate::node::model::status::entries::NodeEntry;

@@ -53,7 +53,8 @@ impl QueryError {
     }
 
     fn to_api_error(&self) -> api::Error {
-        let (error, code) = (self.message.clone(), self.reason.codes().code.into());
+        let error = self.message.clone();
+        let code = self.reason.codes().code.into();
         api::Error { error, code, request_id: String::new() }
     }
 }
@@ -77,7 +78,9 @@ pub(super) fn operator_response(
     missing: &MissingNodes,
     result: Result<impl Serialize, QueryError>,
 ) -> JsonResponse {
-    let (node, time, complete) = (cx.node_name.into(), cx.request.received_at, missing.is_empty());
+    let node = cx.node_name.into();
+    let time = cx.request.received_at;
+    let complete = missing.is_empty();
     let missing = missing.clone().into_iter().map(|(node, reason)| MissingNode { node, reason });
     let missing = missing.collect();
     match result {
@@ -85,7 +88,8 @@ pub(super) fn operator_response(
             pretty_json_response(200, &Envelope { node, time, complete, missing, fields })
         }
         Err(refusal) => {
-            let (status, fields) = (refusal.reason.codes().status, refusal.to_api_error());
+            let status = refusal.reason.codes().status;
+            let fields = refusal.to_api_error();
             pretty_json_response(status, &Envelope { node, time, complete, missing, fields })
         }
     }

@@ -133,7 +133,8 @@ impl Checker {
     fn reschedule(&mut self, now: Instant, key: &str, index: &Index, records: &records::Machine) {
         let endpoint = index.domains.endpoint(key).filter(|endpoint| self.can_check(key, endpoint));
         let Some(endpoint) = endpoint else { return self.schedule.remove(key) };
-        let (host, interval) = (split_key(key).0, self.schedule.interval(key));
+        let host = split_key(key).0;
+        let interval = self.schedule.interval(key);
         if index.domains.routing_entry_key(host) == Some(key) && self.has_all_records(records, host)
         {
             // A check that is already planned settles the domain when it succeeds.

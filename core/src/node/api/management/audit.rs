@@ -35,7 +35,8 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 
 /// Gives a tenant's entries the positions that they would have without other tenants' changes.
 fn renumber_for_tenant<'a>(entries: impl Iterator<Item = &'a Record>) -> Vec<(u64, &'a Record)> {
-    let (mut numbered, mut last) = (Vec::new(), 0_u64);
+    let mut numbered = Vec::new();
+    let mut last = 0_u64;
     for record in entries {
         let second = position_of(record).unwrap_or(0) >> COUNTER_BITS;
         last = (second << COUNTER_BITS).max(last.saturating_add(1));

@@ -31,7 +31,9 @@ pub(in crate::node) fn export(tx: &mut Transaction<'_>) -> Result<Output, Error>
             .filter(|record| !Watermark::is_watermark_record(record))
             .map(move |record| (at, record))
     });
-    let (mut bytes, mut count, mut next) = (Vec::new(), 0, None);
+    let mut bytes = Vec::new();
+    let mut count = 0;
+    let mut next = None;
     for (at, record) in all {
         record.encode(&mut bytes);
         count += 1;

@@ -23,7 +23,8 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let filter = Filter::parse(tx, tx.parameters()?, &["active", "expired", "revoked"])?;
     let prefix = |name: Option<&str>| name.map(credential_prefix).unwrap_or_default();
     // The cursors omit the tenant that the path names.
-    let (base, listing) = (prefix(named.as_deref()), &filter.page_request);
+    let base = prefix(named.as_deref());
+    let listing = &filter.page_request;
     let only = prefix(named.as_deref().or(listing.tenant.as_deref()));
     let all = tx.records.iter_prefix(Kind::CREDENTIAL, only, &format!("{base}{}", listing.after));
     let all = all.filter(|record| tx.registry().credentials.get(record.key_text()).is_some());
@@ -92,7 +93,8 @@ pub(in crate::node) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let keeps_description = !body.has("description");
     let sets_expiry = body.has("expires") || body.has("lifetime") && !body.is_null("lifetime");
-    let (description, requested) = (parse_description(&mut body)?, parse_expiry(tx, &mut body)?);
+    let description = parse_description(&mut body)?;
+    let requested = parse_expiry(tx, &mut body)?;
     body.reject_unknown(&[])?;
     let description = if keeps_description { current.description.clone() } else { description };
     let requested = if sets_expiry { requested } else { current.expires };
@@ -219,7 +221,8 @@ fn has_older_node(tx: &Transaction<'_>) -> bool {
 
 /// Chooses the ID of a credential. An `Idempotency-Key` determines at least its first 12 digits.
 fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
-    let (random, prefix) = (tx.rng.next_u64(), credential_prefix(name));
+    let random = tx.rng.next_u64();
+    let prefix = credential_prefix(name);
     let key = tx.command.head.fields.get("idempotency-key").filter(|key| !key.is_empty());
     let salt = format!("{prefix}{}/", tx.owner_epoch(name));
     let id = key.map_or(random, |key| splitmix64(fnv1a(&[salt.as_bytes(), key].concat())));
@@ -246,7 +249,8 @@ fn tenant_from_path(tx: &Transaction<'_>) -> Result<String, Error> {
 
 /// Returns the key and the entry of the credential in the path, which may have been deleted.
 fn find(tx: &Transaction<'_>) -> Result<(String, Entry<Credential>), Error> {
-    let (name, id) = (tenant_from_path(tx)?, tx.path_param(1));
+    let name = tenant_from_path(tx)?;
+    let id = tx.path_param(1);
     if id.len() > ID_BYTES {
         return Err(Error::invalid("id", "expected the credential's ID, which has 16 hex digits"));
     }
@@ -289,7 +293,8 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
 }
 
 fn parse_expiry(tx: &Transaction<'_>, body: &mut Body) -> Result<Option<u64>, Error> {
-    let (lifetime, unix) = (body.take_positive("lifetime", LIFETIME_MAX)?, tx.request.received_at);
+    let lifetime = body.take_positive("lifetime", LIFETIME_MAX)?;
+    let unix = tx.request.received_at;
     let expires = match (body.take::<u64>("expires", "a time in Unix seconds")?, lifetime) {
         (Some(_), Some(_)) => Err("cannot be combined with lifetime"),
         (Some(at), None) if at <= unix || at > unix + LIFETIME_MAX => {
@@ -346,8 +351,8 @@ fn to_api(
     key: &str,
     entry: Entry<Credential>,
 ) -> Result<api::Credential, Error> {
-    let (mut common, (tenant, id)) =
-        (common_fields(&entry), key.split_once('/').unwrap_or_default());
+    let mut common = common_fields(&entry);
+    let (tenant, id) = key.split_once('/').unwrap_or_default();
     let created = entry.created;
     let credential = entry.object.ok_or_else(|| not_found(key))?;
     let scope = credential.effective_scope();
@@ -367,8 +372,9 @@ fn to_api(
         "endpoint_not_owned",
         foreign.map(|why| why + ", so the credential does not allow it"),
     );
-    let (index, issued, now) =
-        (tx.node.revocations, issued.unwrap_or(created), tx.request.received_at);
+    let index = tx.node.revocations;
+    let issued = issued.unwrap_or(created);
+    let now = tx.request.received_at;
     let revoked = grants::is_revoked(index, tenant, id, issued, now);
     common.warnings.add("revoked", revoked.then_some(REVOKED_MESSAGE));
     for name in index.endpoints_with_prefix(tenant) {
@@ -397,7 +403,8 @@ fn to_api(
         created_by,
         ..api::Credential::default()
     };
-    let (id, tenant) = (id.into(), tenant.into());
+    let id = id.into();
+    let tenant = tenant.into();
     Ok(api::Credential { id, tenant, description, scope, endpoints, expires, common, ..rest })
 }
 

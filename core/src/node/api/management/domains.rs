@@ -22,7 +22,8 @@ use serde_json::json;
 
 pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let filter = Filter::parse_with_endpoint(tx, &["active", "pending", "failed"])?;
-    let (listing, domains) = (&filter.page_request, &tx.index.domains);
+    let listing = &filter.page_request;
+    let domains = &tx.index.domains;
     let keys: &mut dyn Iterator<Item = &str> = match &listing.tenant {
         Some(name) if !tx.has_plain_names() => {
             &mut domains.keys_for_tenant(name).skip_while(|key| **key <= *listing.after)
@@ -43,8 +44,10 @@ pub(in crate::node) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 
 /// Handles PUT and PATCH.
 pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let (host, domains) = (host_from_path(tx)?, &tx.index.domains);
-    let (keys, holder) = (visible_keys(tx, &host), domains.routing_entry_key(&host));
+    let host = host_from_path(tx)?;
+    let domains = &tx.index.domains;
+    let keys = visible_keys(tx, &host);
+    let holder = domains.routing_entry_key(&host);
     // A claim without a proof must not keep the operator from creating the domain.
     let is_edit = tx.is_patch() || tx.has_if_match();
     let current =
@@ -116,7 +119,8 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
 
 pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let host = host_from_path(tx)?;
-    let (keys, own) = (visible_keys(tx, &host), record_key_for_caller(tx, &host));
+    let keys = visible_keys(tx, &host);
+    let own = record_key_for_caller(tx, &host);
     let is_known = tx
         .records
         .record(Kind::DOMAIN, own.as_bytes())
@@ -272,7 +276,8 @@ pub(super) fn check_wildcard(
 
 /// Sets the endpoint of a domain or claim. A claim keeps its proof.
 fn assign(tx: &mut Transaction<'_>, key: &str, endpoint: &EndpointId) -> Result<(), Error> {
-    let (entry, endpoint) = (read_entry(tx, key), endpoint.as_str());
+    let entry = read_entry(tx, key);
+    let endpoint = endpoint.as_str();
     let claim = match &entry.object {
         Some(old) if old.endpoint == endpoint => {
             tx.require_on_all_nodes(Kind::TENANT, owning_tenant(endpoint));
@@ -308,7 +313,8 @@ fn not_found(host: &str) -> Error {
 }
 
 fn to_api(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
-    let (host, entry) = (split_key(key).0, read_entry(tx, key));
+    let host = split_key(key).0;
+    let entry = read_entry(tx, key);
     let common = common_fields(&entry);
     let Domain { endpoint, claim, .. } = entry.object.ok_or_else(|| not_found(host))?;
     let id = endpoint.parse().map_err(|_| not_found(host))?;

@@ -49,7 +49,10 @@ impl Filter {
         keys: impl Iterator<Item = &'k str>,
         view: impl Fn(&str) -> Option<(String, Value)>,
     ) -> Output {
-        let (mut items, mut bytes, mut last, mut next) = (Vec::new(), 0, None, None);
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
+        let mut next = None;
         for (examined, key) in keys.filter(|key| key.starts_with(&self.prefix)).enumerate() {
             let item = view(key).filter(|(state, fields)| {
                 self.state.as_ref().is_none_or(|wanted| wanted == state)

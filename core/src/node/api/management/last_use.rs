@@ -75,7 +75,8 @@ impl LastUse {
         if self.write_due.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let (InstanceId(me), unix) = (nodes.0, records.unix_time().as_unix());
+        let InstanceId(me) = nodes.0;
+        let unix = records.unix_time().as_unix();
         for (key, age) in core::iter::from_fn(|| self.unchecked.pop_first()).take(BATCH_MAX) {
             let holder = self.in_use.contains(&key).then_some(me);
             let new = LastUseRecord { time: unix.saturating_sub(age), holder };

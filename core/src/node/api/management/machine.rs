@@ -202,7 +202,8 @@ impl Management {
         mut change: AuditEntry,
         records: &mut records::Machine,
     ) -> Option<Record> {
-        (change.time, change.node) = (request.received_at, config.node_id.clone());
+        change.time = request.received_at;
+        change.node.clone_from(&config.node_id);
         change.role = request.caller.role();
         if let Some(grant) = request.caller.principal().map(|holder| &holder.grant) {
             change.actor.clone_from(&grant.name);
@@ -223,7 +224,8 @@ impl Management {
         revocation: &Revocation,
         records: &mut records::Machine,
     ) -> Vec<Record> {
-        let (name, at) = (revocation.name.without_issuer().text(), u64::from(revocation.at));
+        let name = revocation.name.without_issuer().text();
+        let at = u64::from(revocation.at);
         let all =
             records.iter_prefix(Kind::CREDENTIAL, credential_prefix(owning_tenant(&name)), "");
         let is_missed = |key: &&str| {

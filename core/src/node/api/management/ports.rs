@@ -53,10 +53,12 @@ pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error>
         body.take_positive("port", u16::MAX.into())?.and_then(|number| u16::try_from(number).ok());
     let mut assignment = Assignment::parse(tx, body)?;
     let number = given.map_or_else(|| choose_port(tx, &assignment.target), Ok)?;
-    let (target, current) = (&mut assignment.target, current_target(tx, number));
+    let target = &mut assignment.target;
+    let current = current_target(tx, number);
     match current {
         Some(old) if old.endpoint == target.endpoint => {
-            (target.tcp, target.udp) = (target.tcp || old.tcp, target.udp || old.udp);
+            target.tcp = target.tcp || old.tcp;
+            target.udp = target.udp || old.udp;
         }
         Some(old) if !assignment.force => {
             return Err(Error::conflict(format!(
@@ -91,7 +93,8 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 
 pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let number = port_from_path(tx)?;
-    let (mut entry, own) = (read_entry(tx, number), reservation(tx, number));
+    let mut entry = read_entry(tx, number);
+    let own = reservation(tx, number);
     let is_known = tx.caller_tenant().is_none() && entry.updated > 0 && own.is_none();
     if !is_known && !own.is_some_and(|reserved| reserved.used) {
         return Err(not_found(number));
@@ -176,7 +179,8 @@ impl Assignment {
             tx.require_operator()?;
         }
         let has = |name: &str| protocols.iter().any(|protocol| protocol == name);
-        let (tcp, udp) = (has("tcp") || protocols.is_empty(), has("udp"));
+        let tcp = has("tcp") || protocols.is_empty();
+        let udp = has("udp");
         Ok(Self { target: Target { endpoint: key.id.as_str().into(), tcp, udp }, force })
     }
 }
@@ -226,7 +230,8 @@ fn choose_port(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> 
 }
 
 fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Result<Output, Error> {
-    let (Assignment { target, force }, old) = (assignment, current_target(tx, number));
+    let Assignment { target, force } = assignment;
+    let old = current_target(tx, number);
     if old != Some(&target) {
         let range = &reservations::port_range(tx)?.numbers;
         if tx.caller_tenant().is_none() && !range.contains(&number) {
@@ -239,7 +244,8 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
         }
         tx.require_feature_support("public ports")?;
     }
-    let (tenant, mut entry) = (owning_tenant(tx, &target), read_entry(tx, number));
+    let tenant = owning_tenant(tx, &target);
+    let mut entry = read_entry(tx, number);
     // A name without a tenant can belong to anybody, so only its own port is certain to be its own.
     let is_same = tenant.is_none() && old.is_some_and(|old| old.endpoint == target.endpoint);
     let kept = reservation(tx, number)
@@ -264,7 +270,8 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
 
 /// Fails unless the caller may give a port to another holder. The error reveals nothing to a tenant.
 fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(), Error> {
-    let (ports, registry) = (&tx.index.ports, tx.registry());
+    let ports = &tx.index.ports;
+    let registry = tx.registry();
     if let Some(name) = tx.caller_tenant() {
         let own = format_ranges(ports.reserved_for(name, registry).map(|(number, _)| number));
         let own = if own.is_empty() { "no public ports" } else { &own };
@@ -311,7 +318,8 @@ fn save(
         };
         let fields = old.1.zip(new.1).filter(|_| action == "update").into_iter().flat_map(differs);
         change.fields = fields.filter(|field| field.1).map(|field| field.0.into()).collect();
-        (change.action, change.object) = (action.into(), format!("port {number}"));
+        change.action = action.into();
+        change.object = format!("port {number}");
         change.tenant = tenant;
     }
     Ok(())
@@ -374,12 +382,14 @@ fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Por
         && let Some(target) = &reservation.target
         && let Ok(id) = target.endpoint.parse::<EndpointId>()
     {
-        let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::for_all_protocols(&id));
+        let public = tx.node.config.public_url.as_ref();
+        let keys = RouteKey::for_all_protocols(&id);
         let keys =
             keys.iter().filter(|key| target.protocols().any(|protocol| protocol == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
         problem = unreachable_reason(tx, port, &reservation, &id);
-        (view.protocols, view.endpoint) = (protocol_names(target), Some(target.endpoint.clone()));
+        view.protocols = protocol_names(target);
+        view.endpoint = Some(target.endpoint.clone());
         view.tenant = reservation.tenant;
     }
     view.status = if problem.is_some() { "failed" } else { "active" }.into();

@@ -28,7 +28,8 @@ impl Resize {
     ) -> Result<Self, Error> {
         let own: Vec<_> = tx.index.ports.reserved_for(name, tx.registry()).collect();
         let mut numbers: BTreeSet<_> = own.iter().map(|(number, _)| *number).collect();
-        let (requested_count, mut writes) = (requested_count.unwrap_or(own.len()), Vec::new());
+        let requested_count = requested_count.unwrap_or(own.len());
+        let mut writes = Vec::new();
         if requested_count > own.len() {
             if requested_count > PORTS_PER_TENANT_MAX {
                 return Err(Error::invalid(
@@ -36,7 +37,8 @@ impl Resize {
                     format!("expected at most {PORTS_PER_TENANT_MAX}"),
                 ));
             }
-            let (tenant, epoch) = (Some(name.into()), tx.owner_epoch(name));
+            let tenant = Some(name.into());
+            let epoch = tx.owner_epoch(name);
             let port = PublicPort::Reserved(Reservation {
                 tenant,
                 epoch,

@@ -33,9 +33,13 @@ pub(in crate::node) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let page = serde_json::from_slice(&tx.request.body);
     let page = page.map_err(|_| Error::invalid("body", "expected a page from POST /backup"))?;
     let records = verify_page(tx, &page)?;
-    let (counts, kept, merged_tenants, changed) = Default::default();
-    let mut restore =
-        Restore { tx, counts, kept_objects: kept, merged_tenants, changed_objects: changed };
+    let mut restore = Restore {
+        tx,
+        counts: RestoreCounts::default(),
+        kept_objects: Vec::new(),
+        merged_tenants: Vec::new(),
+        changed_objects: Vec::new(),
+    };
     let result = records.iter().try_for_each(|record| match record.kind {
         Kind::TENANT => restore.merge_tenant(record),
         Kind::CREDENTIAL => restore.merge_object::<Credential>(record),
@@ -80,7 +84,8 @@ impl Restore<'_, '_> {
             if saved.object.as_ref().is_some_and(|tenant| tenant.suspended)
                 && let Some(tenant) = own.object.as_mut().filter(|tenant| !tenant.suspended)
             {
-                (tenant.suspended, own.etag) = (true, None);
+                tenant.suspended = true;
+                own.etag = None;
                 self.rewrite(record, own.clone())?;
                 self.changed_objects.push(format!("tenant {name}"));
             }
@@ -102,7 +107,8 @@ impl Restore<'_, '_> {
         from: u32,
         saved: &Entry<Tenant>,
     ) -> Result<(), WriteError> {
-        let (records, to) = (&*self.tx.records, saved.generation);
+        let records = &*self.tx.records;
+        let to = saved.generation;
         let pages = usage::copy_pages_to_epoch(records, name, from, to);
         let domains = self.tx.index.domains.keys_for_tenant(name);
         let mut owned: Vec<Record> = domains
@@ -170,7 +176,8 @@ impl Restore<'_, '_> {
 
     /// Merges a domain or a claim, unless it would take the name from a later holder.
     fn merge_domain(&mut self, record: &Record) -> Result<(), WriteError> {
-        let (key, index) = (record.key_text(), self.tx.index);
+        let key = record.key_text();
+        let index = self.tx.index;
         let (host, _) = split_key(key);
         if let Some(holder) = index.domains.routing_entry_key(host).filter(|holder| *holder != key)
             && let Some(saved) = Entry::<Domain>::decode(record)

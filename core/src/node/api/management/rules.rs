@@ -155,7 +155,8 @@ fn endpoint_from_path(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
 
 /// Returns the entry of a rule, without the rule if it belonged to a deleted tenant.
 fn read_entry(tx: &Transaction<'_>, key: &str) -> Entry<RuleKeys> {
-    let (entry, generation) = (Entry::read(tx.records, key), tx.owner_epoch(key));
+    let entry = Entry::read(tx.records, key);
+    let generation = tx.owner_epoch(key);
     if entry.generation < generation { Entry { generation, object: None, ..entry } } else { entry }
 }
 
@@ -201,7 +202,8 @@ fn patch_base_fields(
     key: &str,
     entry: &Entry<RuleKeys>,
 ) -> Result<Map<String, Value>, Error> {
-    let (mut current, patch) = (to_api(tx, key, entry.clone())?, Body::parse(&tx.request.body)?);
+    let mut current = to_api(tx, key, entry.clone())?;
+    let patch = Body::parse(&tx.request.body)?;
     if ["users", "allow"].into_iter().any(|key| patch.is_null(key) && current.contains_key(key)) {
         current.remove("access");
     }
@@ -214,7 +216,8 @@ fn dropped_keys(
     old: Option<&RuleKeys>,
     new: &RuleKeys,
 ) -> Result<Vec<String>, Error> {
-    let (given, new) = (Body::parse(&tx.request.body)?, to_json_fields(new));
+    let given = Body::parse(&tx.request.body)?;
+    let new = to_json_fields(new);
     let old = to_json_fields(&old).into_iter().map(|(key, _)| key);
     Ok(old.filter(|key| key != "conflict" && !new.contains_key(key) && !given.has(key)).collect())
 }

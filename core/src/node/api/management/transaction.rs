@@ -104,7 +104,8 @@ impl<'a> Transaction<'a> {
 
     /// Warns if the cluster has tenants, but none of them owns `endpoint`.
     pub(super) fn warn_if_unowned(&self, output: &mut Output, endpoint: &str) {
-        let (name, all) = (owning_tenant(endpoint), self.registry());
+        let name = owning_tenant(endpoint);
+        let all = self.registry();
         let is_delegated = all.is_plain(endpoint) && !self.plain_name_holders().is_empty();
         let is_mistake = all.tenant(name).is_none() && !is_delegated;
         if is_mistake && all.tenants.iter().any(|(_, tenant)| tenant.exists) {
@@ -272,8 +273,8 @@ impl<'a> Transaction<'a> {
         &self,
         mut parameters: Parameters,
     ) -> Result<PageRequest, Error> {
-        let (after, limit) =
-            (parameters.take("after").unwrap_or_default(), parameters.take_limit()?);
+        let after = parameters.take("after").unwrap_or_default();
+        let limit = parameters.take_limit()?;
         let tenant = parameters
             .take_with("tenant", |text| crate::cluster::management::parse_tenant_name(text).ok())?;
         parameters.reject_unknown()?;
@@ -301,7 +302,8 @@ impl<'a> Transaction<'a> {
             self.require_on_all_nodes(T::KIND, key);
             return self.rewrite_unchanged(key, entry);
         }
-        let (old, new) = (to_json_fields(&entry.object), to_json_fields(&object));
+        let old = to_json_fields(&entry.object);
+        let new = to_json_fields(&object);
         let (action, names) = match (&entry.object, &object) {
             (_, None) => ("delete", BTreeSet::new()),
             (None, Some(_)) => {
@@ -332,7 +334,8 @@ impl<'a> Transaction<'a> {
         object: String,
         endpoint: &str,
     ) -> AuditEntry {
-        let (tenant, epoch) = (Some(owning_tenant(endpoint).into()), self.owner_epoch(endpoint));
+        let tenant = Some(owning_tenant(endpoint).into());
+        let epoch = self.owner_epoch(endpoint);
         AuditEntry { action: action.into(), object, tenant, epoch, ..AuditEntry::default() }
     }
 
@@ -350,7 +353,9 @@ impl<'a> Transaction<'a> {
         } else if entry.object.is_none() {
             entry.created = unix.max(self.earliest_creation::<T>(key));
         }
-        (entry.object, entry.updated, entry.etag) = (object, unix, None);
+        entry.object = object;
+        entry.updated = unix;
+        entry.etag = None;
         self.store(key, entry, expires)
     }
 

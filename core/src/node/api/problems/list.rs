@@ -33,7 +33,8 @@ impl List {
             old.failed_requests = old.failed_requests.saturating_add(new.failed_requests);
             old.affected.extend(affected.take(self.names_max - old.affected.len()));
         } else if total > 0 {
-            (new.total, new.affected) = (total, affected.take(self.names_max).collect());
+            new.total = total;
+            new.affected = affected.take(self.names_max).collect();
             self.problems.push(new);
         }
     }

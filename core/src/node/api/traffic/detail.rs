@@ -86,15 +86,16 @@ impl ClusterQuery for DetailQuery {
         let online = choices.clone().find(|(key, _)| !node.routes.upstreams(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
         let Some((key, part)) = found else {
-            let (name, minutes) =
-                (self.key.id.as_str(), STEPS * crate::proxy::traffic::STEP_SECONDS / 60);
+            let name = self.key.id.as_str();
+            let minutes = STEPS * crate::proxy::traffic::STEP_SECONDS / 60;
             let message = format!(
                 "endpoint {name} has no agent, and no traffic in the last {minutes} minutes"
             );
             return Err(QueryError::new(Reason::NotFound, message));
         };
         let writer = Writer::new(node, cx, self.window_steps, part);
-        let (row, series) = (writer.row(key), writer.series());
+        let row = writer.row(key);
+        let series = writer.series();
         Ok(api::Detail { window_seconds: writer.window_seconds(), row, series })
     }
 }

@@ -40,7 +40,8 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn row(&self, endpoint: &RouteKey) -> Row {
-        let (routes, none) = (self.node.routes, Activity::default());
+        let routes = self.node.routes;
+        let none = Activity::default();
         let activity = self.part.endpoints.get(endpoint.encode().as_str()).unwrap_or(&none);
         let (upstreams, available) = count_upstreams(routes, endpoint, routes.upstreams(endpoint));
         let (listed, _) = self.node.endpoint_row(endpoint);
@@ -116,7 +117,8 @@ impl Totals {
     fn new(counts: &Counts) -> Self {
         let (bytes_in, bytes_out) = counts.bytes();
         let [p50_ms, p95_ms, p99_ms] = [50, 95, 99].map(|percent| percentile(counts, percent));
-        let (requests, errors) = (counts.requests(), counts.errors());
+        let requests = counts.requests();
+        let errors = counts.errors();
         Self { requests, errors, bytes_in, bytes_out, p50_ms, p95_ms, p99_ms }
     }
 }

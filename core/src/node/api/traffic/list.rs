@@ -97,7 +97,8 @@ impl ClusterQuery for ListQuery {
         let mut all: Vec<_> = all
             .filter(|key| cx.tenant_filter().includes(&key.id) && matches_search(key, &self.search))
             .collect();
-        let (offset, limit) = (self.offset.saturating_sub(MARGIN), self.limit + 2 * MARGIN);
+        let offset = self.offset.saturating_sub(MARGIN);
+        let limit = self.limit + 2 * MARGIN;
         for endpoint in
             sorted_page(&mut all, offset, limit, |one, other| self.compare_names(one, other))
         {

@@ -28,7 +28,8 @@ impl ClusterQuery for SummaryQuery {
     }
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
-        let (store, window) = (node.traffic, self.window_steps);
+        let store = node.traffic;
+        let window = self.window_steps;
         part.add_node_details(node, |key| cx.tenant_filter().includes(&key.id));
         (part.total, part.series) = store.total(cx.tenant_filter(), cx.now, window);
         if cx.tenant_filter().is_all() {

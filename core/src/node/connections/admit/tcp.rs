@@ -78,9 +78,11 @@ impl Admission {
     /// Validates a request for which [`is_tcp_request`](Self::is_tcp_request) is true.
     pub(in crate::node) fn validate_tcp_request(&self, request: Request) -> TcpRequest {
         if request.head.method == Method::CONNECT {
-            let (hosts, public) = (&self.snapshot.rules.hosts, self.config.public_url.as_ref());
+            let hosts = &self.snapshot.rules.hosts;
+            let public = self.config.public_url.as_ref();
             let endpoint = endpoint_by_authority(hosts, public, request.head.target());
-            let (method, endpoint) = (ConnectMethod::Connect, endpoint.and_then(validate_endpoint));
+            let method = ConnectMethod::Connect;
+            let endpoint = endpoint.and_then(validate_endpoint);
             return TcpRequest {
                 method,
                 transport: TransportProtocol::Tcp,

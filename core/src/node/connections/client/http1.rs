@@ -51,7 +51,9 @@ impl Http1Connection {
             http.enable_connect_method();
         }
         let preface_bytes = client.config.http2.then_some(0);
-        let (exchange, chunked_upgrade, tcp_request) = (Exchange::default(), None, None);
+        let exchange = Exchange::default();
+        let chunked_upgrade = None;
+        let tcp_request = None;
         Self {
             http,
             exchange,
@@ -113,7 +115,8 @@ impl Http1Connection {
                 }
                 self.begin_chunked_upgrade(false);
             }
-            let (exchange, client) = (&mut self.exchange, &mut self.client);
+            let exchange = &mut self.exchange;
+            let client = &mut self.client;
             match action {
                 http1::Action::Request(request) => self.on_request(request),
                 http1::Action::Malformed(reason) => exchange.on_malformed(client, reason),
@@ -133,7 +136,8 @@ impl Http1Connection {
     }
 
     fn on_request(&mut self, request: http1::Request) {
-        let (exchange, client) = (&mut self.exchange, &mut self.client);
+        let exchange = &mut self.exchange;
+        let client = &mut self.client;
         if client.redirect_port.is_none() && client.admission.is_registration(&request.head) {
             exchange.begin_registration(client, &request);
             if client.admission.is_over_limit() {

@@ -46,7 +46,8 @@ impl Http2Connection {
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.config.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
-        let (streams, awaiting_body) = (BTreeMap::new(), AwaitedBodies::default());
+        let streams = BTreeMap::new();
+        let awaiting_body = AwaitedBodies::default();
         let mut new = Self {
             http,
             streams,

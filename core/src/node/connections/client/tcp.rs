@@ -89,7 +89,8 @@ impl TcpConnection {
         }
         let request = client.admission.validate_tcp_request(request);
         let resumption = request.resumption.map_or(Resumption::Off, |_| Resumption::Requested);
-        let (way, stage) = (request.method, Stage::New(Box::new(request)));
+        let way = request.method;
+        let stage = Stage::New(Box::new(request));
         Self { resumption, ..Self::new(client, exchange, stream, way, stage) }
     }
 
@@ -155,7 +156,8 @@ impl TcpConnection {
             while let Some(event) = self.exchange.poll(&mut self.client) {
                 self.send_to_client(now, event);
             }
-            let (exchange, client) = (&mut self.exchange, &mut self.client);
+            let exchange = &mut self.exchange;
+            let client = &mut self.client;
             match self.stream.poll() {
                 Some(tcp::Action::Data { bytes, end }) => self.forward_client_data(now, bytes, end),
                 Some(tcp::Action::Written(count)) => {
@@ -318,7 +320,8 @@ impl TcpConnection {
             (ConnectMethod::Direct, status) => {
                 // The client sees only a reset, so the operator needs a hint without an access log.
                 if status == StatusCode::UNAUTHORIZED {
-                    let (peer, reason) = (self.client.peer, Reason::Unauthenticated);
+                    let peer = self.client.peer;
+                    let reason = Reason::Unauthenticated;
                     let log_event =
                         LogEvent::Refused { port: Port::Proxy, peer, reason, suppressed: 0 };
                     self.client.actions.push_back(Action::log(log_event));

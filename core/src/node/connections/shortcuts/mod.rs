@@ -52,7 +52,8 @@ pub(in crate::node) fn granted_shortcut(
     config: &NodeConfig,
     headers: &Fields,
 ) -> Option<ShortcutHeader> {
-    let (asked, me) = (ShortcutHeader::from_headers(headers)?, config.instance_id);
+    let asked = ShortcutHeader::from_headers(headers)?;
+    let me = config.instance_id;
     let is_match = asked.entry_node == me || asked.owning_node == me && asked.allows_splice;
     (is_match && is_enabled(config)).then_some(asked)
 }

@@ -327,8 +327,8 @@ impl AgentConnection {
                 registration.is_serving = true;
                 registration.serving_since = now;
                 registration.agent_identity = Some(agent);
-                let (endpoint, event) =
-                    (registration.key.clone(), registration.serving_log_event(self.peer));
+                let endpoint = registration.key.clone();
+                let event = registration.serving_log_event(self.peer);
                 self.actions.push_back(Action::AddUpstream(endpoint, registration.bypassed_node));
                 self.actions.push_back(Action::log(event));
                 self.report_opened();

@@ -97,10 +97,12 @@ impl InboundLink {
         &mut self,
         request: &Request,
     ) -> Option<AgentConnection> {
-        let (now, handshake) = (self.clock.now(), self.stage.take_handshake()?);
+        let now = self.clock.now();
+        let handshake = self.stage.take_handshake()?;
         let header = request.head.fields.get(AGENT_ADDRESS_HEADER);
         let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
-        let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
+        let peer = peer.unwrap_or(self.peer);
+        let seed = self.seed.clone();
         let Admission { config, snapshot, .. } = &self.admission;
         let admission = Admission::new(self.admission.is_over_limit(), config, snapshot);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
@@ -153,7 +155,8 @@ impl InboundLink {
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.reply(now, local_response::error_response(reason, ""));
         }
-        let (port, peer) = (Port::Gossip, self.peer);
+        let port = Port::Gossip;
+        let peer = self.peer;
         self.actions.push_back(Action::log(LogEvent::Refused {
             port,
             peer,
@@ -339,7 +342,8 @@ impl InboundLink {
     }
 
     fn apply_reset(&mut self, stream: StreamId, (sender, reset): (Sender, Reset)) {
-        let (now, event) = (self.clock.now(), StreamEvent::Reset(reset));
+        let now = self.clock.now();
+        let event = StreamEvent::Reset(reset);
         self.with_call(stream, |call, call_actions| match sender {
             Sender::Caller => call.on_caller_event(now, event, call_actions),
             Sender::Callee => call.on_callee_event(now, event, false, call_actions),
@@ -531,7 +535,8 @@ impl Connection for InboundLink {
     }
 
     fn on_routed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
-        let (now, found) = (self.clock.advance(now), placement.ok_or(Reason::NotMine));
+        let now = self.clock.advance(now);
+        let found = placement.ok_or(Reason::NotMine);
         let mut goes = false;
         self.with_call(StreamId(serial), |call, call_actions| {
             goes = call.on_routed(now, found, call_actions);

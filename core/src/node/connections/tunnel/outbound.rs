@@ -92,7 +92,8 @@ impl OutboundLink {
 
     /// Makes this an extra link beside `full`, a link to the same node that has no room.
     pub(in crate::node) fn mark_overflow(&mut self, full: &Self) {
-        (self.call_capacity, self.is_overflow) = (full.call_capacity.max(1), true);
+        self.call_capacity = full.call_capacity.max(1);
+        self.is_overflow = true;
     }
 
     /// Gives the link time for several retransmissions, because its calls are not retried again.
@@ -253,10 +254,8 @@ impl OutboundLink {
                     // or draining. Report any other reason as a lost upstream, because the service
                     // is not at fault.
                     HandshakeEvent::Refused(refusal) => {
-                        let (code, mut known) = (
-                            refusal.error_code(),
-                            [Reason::Overloaded, Reason::Draining].into_iter(),
-                        );
+                        let code = refusal.error_code();
+                        let mut known = [Reason::Overloaded, Reason::Draining].into_iter();
                         let reason = known
                             .find(|reason| reason.codes().code == code)
                             .unwrap_or(Reason::UpstreamLost);

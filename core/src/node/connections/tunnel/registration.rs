@@ -114,7 +114,8 @@ impl Registration {
 
     /// Returns the event to log when the tunnel starts serving.
     pub(super) fn serving_log_event(&self, peer: SocketAddr) -> LogEvent {
-        let (endpoint, subject) = (self.key.id.to_string(), self.subject());
+        let endpoint = self.key.id.to_string();
+        let subject = self.subject();
         if subject.is_empty() {
             LogEvent::Registered { endpoint, peer }
         } else {

@@ -116,8 +116,10 @@ impl Seeds {
         name.lookup_ids.clear();
         match result {
             Ok(found) if !found.is_empty() => {
-                (name.addresses, name.lookup_error) = (found, None);
-                (name.next_lookup_at, name.failed_lookups) = (now + LOOKUP_INTERVAL, 0);
+                name.addresses = found;
+                name.lookup_error = None;
+                name.next_lookup_at = now + LOOKUP_INTERVAL;
+                name.failed_lookups = 0;
             }
             // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {

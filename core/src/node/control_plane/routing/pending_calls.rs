@@ -198,7 +198,8 @@ mod tests {
 
     #[test]
     fn one_endpoint_cannot_fill_the_queue_of_pending_calls() {
-        let (mut pending, routes) = (PendingCalls::default(), Routes::default());
+        let mut pending = PendingCalls::default();
+        let routes = Routes::default();
         for name in ["greedy", "modest"] {
             let left = RouteChange {
                 key: name.parse().unwrap(),
@@ -235,7 +236,8 @@ mod tests {
             let endpoint: RouteKey = "a".parse().unwrap();
             let [first, second] = [1, 2].map(|instance| Target::Node(InstanceId(instance)));
             let serves = |target| RouteChange { key: endpoint.clone(), target, weight: Some(1) };
-            let (mut pending, mut routes) = (PendingCalls::default(), Routes::default());
+            let mut pending = PendingCalls::default();
+            let mut routes = Routes::default();
             routes.update(&serves(first));
             let conn = ConnIds::new(Side::Accepted).issue();
             let call = PendingCall {
@@ -246,14 +248,15 @@ mod tests {
                 end: true,
             };
             // If the worker has tried all known upstreams, only a new upstream releases the call.
-            let (mut waits, mut both) = (PendingCalls::default(), routes.clone());
+            let mut waits = PendingCalls::default();
+            let mut both = routes.clone();
             both.update(&serves(second));
             let held = waits.hold(Instant::ZERO, Box::new(call.clone()), &both).is_ok();
             assert_eq!(held, failure == Failure::Stale);
             assert_eq!(waits.take_ready(Instant::ZERO, &both).len(), 0);
             // After a suspension, the call is retried at the same target.
-            let (mut woken, late) =
-                (PendingCalls::default(), Instant::ZERO + SUSPEND_THRESHOLD * 2);
+            let mut woken = PendingCalls::default();
+            let late = Instant::ZERO + SUSPEND_THRESHOLD * 2;
             woken.tick(late, Some(Instant::ZERO));
             assert!(woken.hold(late, Box::new(call.clone()), &routes).is_ok());
             assert_eq!(woken.take_ready(late + GOSSIP_DELAY, &routes)[0].tried, None);

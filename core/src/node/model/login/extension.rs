@@ -46,7 +46,9 @@ pub(super) fn decode(mut user: Identity) -> Option<Identity> {
     let from = &mut Cursor::new(&bytes);
     user.is_incomplete = from.read_bool().ok()?;
     let mut next = || decode_string(from).filter(|text| !text.is_empty());
-    (user.github_login, user.unverified_email, user.label) = (next(), next(), next());
+    user.github_login = next();
+    user.unverified_email = next();
+    user.label = next();
     user.other_emails = core::iter::from_fn(next).collect();
     Some(user)
 }

@@ -102,7 +102,8 @@ impl Flow<'_> {
             None => {}
         }
         let binding = binding.unwrap_or_else(|| random(self.rng));
-        let (pkce_verifier, nonce) = (random(self.rng), random(self.rng));
+        let pkce_verifier = random(self.rng);
+        let nonce = random(self.rng);
         let attempt = Attempt {
             site,
             return_target: target,

@@ -49,7 +49,8 @@ impl Session {
         let extension = extension::encode(&user).map_or(0, |text| text.len() + 2);
         let capacity = GROUPS_BYTES - extension.saturating_sub(spare);
         user.groups.retain(|group| !group.is_empty());
-        let (count, ignores_case) = (user.groups.len(), user.github_login.is_some());
+        let count = user.groups.len();
+        let ignores_case = user.github_login.is_some();
         user.groups.retain(is_name);
         if user.groups.iter().map(|group| group.len() + 2).sum::<usize>() > capacity {
             let in_rule =
@@ -172,14 +173,15 @@ impl Session {
     }
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
-        let (issued, are_groups_omitted) = (from.read_varint().ok()?, from.read_bool().ok()?);
+        let issued = from.read_varint().ok()?;
+        let are_groups_omitted = from.read_bool().ok()?;
         let preferred_groups = if from.read_bool().ok()? {
             Some([from.read_array().ok()?, from.read_array().ok()?])
         } else {
             None
         };
-        let (subject, email) =
-            (decode_string(from)?, Some(decode_string(from)?).filter(|email| !email.is_empty()));
+        let subject = decode_string(from)?;
+        let email = Some(decode_string(from)?).filter(|email| !email.is_empty());
         let mut groups = Vec::new();
         while !from.is_empty() {
             groups.push(decode_string(from)?);

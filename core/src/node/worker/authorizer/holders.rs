@@ -151,8 +151,10 @@ mod tests {
         };
         let revocation =
             |name| Revocation { of: Revoked::Token, name: TokenName::new(name), at: 0, until: 1 };
-        let (mut holders, mut ids) = (TokenHolders::default(), ConnIds::new(Side::Accepted));
-        let (tunnel, client) = (ids.issue(), ids.issue());
+        let mut holders = TokenHolders::default();
+        let mut ids = ConnIds::new(Side::Accepted);
+        let tunnel = ids.issue();
+        let client = ids.issue();
         for number in 0..100 {
             holders.set_tunnel(tunnel, &"a".parse().unwrap(), &grant(number));
         }

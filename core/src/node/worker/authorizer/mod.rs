@@ -163,7 +163,8 @@ impl Authorizer {
                 let objects = &cx.io.snapshot.registry;
                 let is_partial = objects.is_pending || !cx.is_ready && objects.tenants.is_empty();
                 let registry = (!is_partial).then(|| Arc::clone(objects));
-                let (worker, (port, token)) = (cx.io.id, presented);
+                let worker = cx.io.id;
+                let (port, token) = presented;
                 let message = ToVerifier::Verify { worker, port, token, is_recheck, registry };
                 cx.io.actions.push_back(message.send());
             }

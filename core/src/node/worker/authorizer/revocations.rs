@@ -62,8 +62,8 @@ impl Authorizer {
             self.tokens.clear_cache();
         }
         // An open session predates a new revocation, even if a wrong clock has dated it later.
-        let (is_new, any_time) =
-            (u64::from(new.at) + 1 >= cx.unix_time(), Revocation { at: u32::MAX, ..new.clone() });
+        let is_new = u64::from(new.at) + 1 >= cx.unix_time();
+        let any_time = Revocation { at: u32::MAX, ..new.clone() };
         for conn in self.token_holders.find_by_revocation(new) {
             let applied = if is_new && self.token_holders.session_conns.contains(&conn) {
                 &any_time

@@ -205,7 +205,8 @@ fn keeps_access(before: &Registry, after: &Registry, key: &str) -> bool {
 
 /// Returns why a tenant has lost access between two registries, if it has.
 fn access_loss_reason(before: &Registry, after: &Registry, name: &str) -> Option<AccessWithdrawal> {
-    let (old, new) = (before.tenants.get(name), after.tenants.get(name)?);
+    let old = before.tenants.get(name);
+    let new = after.tenants.get(name)?;
     if (new.epoch, new.deleted_at) > old.map_or((0, 0), |old| (old.epoch, old.deleted_at)) {
         Some(AccessWithdrawal::TenantDeleted)
     } else {

@@ -79,7 +79,8 @@ impl RefusalLogThrottles {
     pub(super) fn should_log_over_quota(&mut self, now: Instant) -> bool {
         let (since, count) = &mut self.over_quota_window;
         if *since + SECOND <= now {
-            (*since, *count) = (now, 0);
+            *since = now;
+            *count = 0;
         }
         *count = count.saturating_add(1);
         *count <= OVER_QUOTA_LOGS_MAX

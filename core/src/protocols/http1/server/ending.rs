@@ -139,7 +139,8 @@ impl Machine {
     /// Closing while the client is still sending would cause a TCP reset, which could destroy the
     /// response before the client reads it.
     fn linger(&mut self, moved: Activity) {
-        let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
+        let now = self.conn.clock.now();
+        let limits = &self.conn.limits;
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
         if moved == Activity::Received || self.conn.timers.get(Timer::Linger).is_none() {
             let pause = if self.has_responded_early && !self.draining {

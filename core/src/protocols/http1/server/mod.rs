@@ -249,7 +249,8 @@ impl Machine {
     /// response accepts or declines the upgrade.
     pub(crate) fn treat_as_upgrade(&mut self) {
         if matches!(self.conn.read_state, ReadState::Done) {
-            (self.conn.read_state, self.conn.credit) = (ReadState::UpgradePending, 0);
+            self.conn.read_state = ReadState::UpgradePending;
+            self.conn.credit = 0;
         }
     }
 
@@ -316,7 +317,8 @@ impl crate::Machine for Machine {
                 Activity::Received
             }
             Input::Truncated if self.conn.write_state != WriteState::Raw => {
-                (self.conn.eof, self.is_eof_unauthenticated) = (true, true);
+                self.conn.eof = true;
+                self.is_eof_unauthenticated = true;
                 Activity::Received
             }
             Input::Truncated | Input::Lost => {

@@ -129,10 +129,13 @@ const fn build_tables() -> Tables {
     let mut short = [(0, 0); 1 << SHORT_CODE_BITS];
     let mut long =
         [CodeRange { len: 0, start: 0, end: 0, first_symbol_index: 0 }; LONG_CODE_RANGE_COUNT];
-    let (mut code, mut count, mut len) = (0_u32, 0, 1);
+    let mut code = 0_u32;
+    let mut count = 0;
+    let mut len = 1;
     while len <= CODE_BITS_MAX {
         code <<= 1;
-        let (first, first_code) = (count, code);
+        let first = count;
+        let first_code = code;
         let mut symbol = 0;
         while symbol < SYMBOL_COUNT {
             if CODE_LENGTHS[symbol] as u32 == len {
@@ -152,7 +155,8 @@ const fn build_tables() -> Tables {
             symbol += 1;
         }
         if len > SHORT_CODE_BITS {
-            let (start, end) = ((first_code as u64) << (32 - len), (code as u64) << (32 - len));
+            let start = (first_code as u64) << (32 - len);
+            let end = (code as u64) << (32 - len);
             long[(len - SHORT_CODE_BITS - 1) as usize] =
                 CodeRange { len, start, end, first_symbol_index: first };
         }

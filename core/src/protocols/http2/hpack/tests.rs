@@ -99,7 +99,8 @@ fn encoded_headers_round_trip_and_are_indexed_when_repeated() {
         ("set-cookie", "a=b"),
         ("content-length", "17"),
     ];
-    let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
+    let mut encoder = Encoder::default();
+    let mut decoder = Decoder::default();
     let mut lengths = Vec::new();
     for _ in 0..2 {
         let block = encode(&mut encoder, &list);
@@ -122,7 +123,8 @@ fn sensitive_headers_are_never_indexed() {
 
 #[test]
 fn table_size_updates_are_sent_smallest_first() {
-    let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
+    let mut encoder = Encoder::default();
+    let mut decoder = Decoder::default();
     let list = [("a", "b")];
     decode(&mut decoder, &encode(&mut encoder, &list)).expect("encoder output is decodable");
     encoder.resize_table(0);
@@ -166,7 +168,8 @@ fn huffman_coding_round_trips_every_byte() {
     for len in 0..200 {
         let some: Vec<u8> =
             (0..len).map(|_| all[usize::try_from(rng.below(256)).unwrap()]).collect();
-        let (mut code, mut text) = (Vec::new(), Vec::new());
+        let mut code = Vec::new();
+        let mut text = Vec::new();
         huffman::encode(&some, &mut code);
         assert_eq!(huffman::decode(&code, &mut text), Ok(()));
         assert_eq!(text, some);

@@ -42,7 +42,8 @@ fn rapid_reset_flood_gets_enhance_your_calm() {
     assert_eq!(id, 2001);
     // The rate limit on resets also applies to a client that provokes the server into sending them.
     let mut rig = Rig::new();
-    let (mut id, mut calm) = (1, false);
+    let mut id = 1;
+    let mut calm = false;
     while id < 4000 && !calm {
         rig.head(id, &[(":method", "GET")], true);
         calm = rig.ended().contains(&goaway(ErrorCode::EnhanceYourCalm));
@@ -131,7 +132,8 @@ fn control_and_empty_frames_are_rate_limited_but_data_is_not() {
 fn flood_of_rejected_requests_gets_goaway() {
     let mut rig = Rig::with(Limits { head_bytes: 1000, ..Limits::default() });
     let long = "x".repeat(1000);
-    let (mut id, mut calm) = (1, false);
+    let mut id = 1;
+    let mut calm = false;
     while id < 4000 && !calm {
         rig.head(id, &[GET, &[("x-long", &long)]].concat(), true);
         rig.respond(id, 431, &[], true);

@@ -25,7 +25,8 @@ impl Rig {
     fn new() -> Self {
         let now = Instant::ZERO + Duration::from_secs(1);
         let machine = Machine::new(now, Arc::new(Limits::default()));
-        let (encoder, decoder) = (Encoder::default(), Decoder::default());
+        let encoder = Encoder::default();
+        let decoder = Decoder::default();
         let mut rig = Self { machine, now, encoder, decoder, begun: false };
         rig.frames();
         rig.send(Kind::Settings, 0, 0, &[]);
@@ -69,7 +70,8 @@ impl Rig {
         self.input(Input::Sent(bytes.len()));
         let start = if self.begun { 0 } else { PREFACE.len() };
         self.begun = true;
-        let (mut rest, mut frames) = (&bytes[start..], Vec::new());
+        let mut rest = &bytes[start..];
+        let mut frames = Vec::new();
         while let Some(FrameHeader { len, kind, flags, stream }) = FrameHeader::parse(rest) {
             let (payload, more) = rest[HEADER_BYTES..].split_at(len);
             frames.push(Frame { kind, flags, stream, payload: payload.to_vec() });

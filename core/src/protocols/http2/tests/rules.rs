@@ -30,8 +30,10 @@ fn invalid_frames_cause_a_stream_or_connection_error() {
         Continuation, Data, GoAway, Headers, Ping, Priority, PushPromise, Reset, Settings,
         WindowUpdate,
     };
-    let (block, long) = (&[0x82, 0x86, 0x84][..], vec![0; 16_385]);
-    let (looped, head) = ([0, 0, 0, 3, 9], [0, 0, 0, 7, 9, 0x82, 0x86, 0x84]);
+    let block = &[0x82, 0x86, 0x84][..];
+    let long = vec![0; 16_385];
+    let looped = [0, 0, 0, 3, 9];
+    let head = [0, 0, 0, 7, 9, 0x82, 0x86, 0x84];
     let protocol = goaway(ErrorCode::Protocol);
     let size = goaway(ErrorCode::FrameSize);
     let flow = goaway(ErrorCode::FlowControl);

@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn merging_tallies_adds_their_counts() {
-        let (mut one, mut two) = (Counters::default(), Counters::default());
+        let mut one = Counters::default();
+        let mut two = Counters::default();
         one.answer(200, Duration::from_micros(100), Duration::from_micros(90));
         two.answer(502, Duration::from_secs(9), Duration::from_secs(1));
         two.error("no_upstream");

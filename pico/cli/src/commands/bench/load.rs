@@ -262,7 +262,8 @@ impl Load {
                 return;
             };
             let transport = self.share.plan.transport();
-            let (http2, tls) = (self.share.plan.streams > 0, transport != Transport::Plain);
+            let http2 = self.share.plan.streams > 0;
+            let tls = transport != Transport::Plain;
             let http = Client::new(now, Arc::clone(&self.limits), http2, tls);
             let conn = self.io.reserve(http, BTreeMap::new());
             self.io.actions.push_back(Action::Dial { conn, to, wire: transport });

@@ -50,7 +50,8 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     process::raise_descriptor_limit();
     let addresses = resolver::resolve_blocking::<P>(&plan.host, plan.port)?;
-    let (clock, mailboxes) = (Clock::start(), Mailboxes::new(plan.workers));
+    let clock = Clock::start();
+    let mailboxes = Mailboxes::new(plan.workers);
     let (sender, reports) = channel();
     let mut threads = Threads::default();
     let workers = usize::from(plan.workers);

@@ -144,7 +144,8 @@ fn expand_endpoint_range(text: &str) -> Result<Vec<String>, String> {
 fn parse_header(text: &str) -> Result<(String, String), String> {
     let wrong = || format!("expected NAME: VALUE, not {text:?}");
     let (name, value) = text.split_once(':').ok_or_else(wrong)?;
-    let (name, value) = (name.trim(), value.trim());
+    let name = name.trim();
+    let value = value.trim();
     let fine = http::HeaderName::from_bytes(name.as_bytes()).is_ok()
         && http::HeaderValue::from_str(value).is_ok();
     let framing = ["content-length", "transfer-encoding", "connection", "upgrade"];

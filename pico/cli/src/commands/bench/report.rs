@@ -15,7 +15,8 @@ use std::time::Duration;
 /// Without a terminal, prints a single line if responses are still outstanding after sending has
 /// stopped.
 pub(super) fn collect_reports(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Counters {
-    let (mut counters, mut recent) = (Counters::default(), Counters::default());
+    let mut counters = Counters::default();
+    let mut recent = Counters::default();
     let mut late = BTreeMap::new();
     let began = clock.now();
     let mut shown = began;
@@ -33,7 +34,8 @@ pub(super) fn collect_reports(reports: &Receiver<Report>, clock: Clock, plan: &P
                 format_progress(&recent, now.since(shown), now.since(began), plan)
             });
             let _ = write!(io::stderr(), "\r\u{1b}[K{line}");
-            (shown, recent) = (now, Counters::default());
+            shown = now;
+            recent = Counters::default();
         } else if let Some(line) = waiting.filter(|_| !terminal && !announced) {
             let _ = writeln!(io::stderr(), "pico: {line}");
             announced = true;
@@ -57,9 +59,11 @@ fn format_pending_responses(late: &BTreeMap<u64, Option<Late>>) -> Option<String
 fn format_progress(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> String {
     let rate = per_second(recent.answers(), span);
     let quantile = |q| format_latency(&recent.latency, recent.latency.value_at_quantile(q));
-    let (p50, p99) = (quantile(0.5), quantile(0.99));
+    let p50 = quantile(0.5);
+    let p99 = quantile(0.99);
     let failed = recent.failures();
-    let (at, of) = (since.as_secs(), plan.duration.as_secs());
+    let at = since.as_secs();
+    let of = plan.duration.as_secs();
     format!("{at} of {of} s   {rate:.0} requests/s   p50 {p50}   p99 {p99}   {failed} failed")
 }
 
@@ -69,8 +73,10 @@ pub(super) fn format_result(counters: &Counters, plan: &Plan) -> String {
 }
 
 fn format_text(counters: &Counters, plan: &Plan) -> String {
-    let (answers, span) = (counters.responses_in_time(), counters.span);
-    let (seconds, rate) = (span.as_secs_f64(), per_second(answers, span));
+    let answers = counters.responses_in_time();
+    let span = counters.span;
+    let seconds = span.as_secs_f64();
+    let rate = per_second(answers, span);
     let mut text = format!("Responses  {answers} in {seconds:.1} s, {rate:.0} per second\n");
     if counters.late > 0 {
         let _ = writeln!(text, "Late       {} more arrived after sending stopped", counters.late);
@@ -85,8 +91,8 @@ fn format_text(counters: &Counters, plan: &Plan) -> String {
         let _ = writeln!(text, "Unsent     {unsent} scheduled requests had no free connection");
     }
     let mib = |bytes| format!("{:.1}", per_second(bytes, span) / f64::from(1 << 20));
-    let (sent, received) =
-        (mib(counters.bytes_out), mib(counters.bytes_in - counters.late_bytes_in));
+    let sent = mib(counters.bytes_out);
+    let received = mib(counters.bytes_in - counters.late_bytes_in);
     let _ = writeln!(text, "Bodies     {sent} MiB/s sent, {received} MiB/s received");
     let _ = writeln!(text, "Latency    {}", format_quantiles(&counters.latency));
     if plan.rate.is_some() {

@@ -146,7 +146,8 @@ fn params_with_validity(now: u64, expires: u64) -> CertificateParams {
     let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    (params.not_before, params.not_after) = (at(now.saturating_sub(BACKDATE_SECONDS)), at(expires));
+    params.not_before = at(now.saturating_sub(BACKDATE_SECONDS));
+    params.not_after = at(expires);
     params
 }
 

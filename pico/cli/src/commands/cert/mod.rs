@@ -135,7 +135,8 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let host = host.unwrap_or_else(|| "localhost".into());
     let [clients, agents] =
         [8001, 8002].map(|port| format!("https://{}", format_host_port(&host, port)));
-    let (shell, more) = (Shell::NATIVE, Shell::NATIVE.line_continuation());
+    let shell = Shell::NATIVE;
+    let more = Shell::NATIVE.line_continuation();
     let agent = format!(
         "pico agent http my-endpoint 3000 --connect.url {agents} {more}\n    \
          --connect.tls.root-cas {ca}"
@@ -168,7 +169,8 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
 
 /// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
 fn load_ca(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
-    let (cert, key) = (dir.join(CA_CERT_FILE), dir.join(CA_KEY_FILE));
+    let cert = dir.join(CA_CERT_FILE);
+    let key = dir.join(CA_KEY_FILE);
     if !cert.exists() && !key.exists() {
         let (authority, issued) = Authority::new(Clock::unix_now()).map_err(io::Error::other)?;
         let until = format_date(issued.expires);

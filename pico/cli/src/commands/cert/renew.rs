@@ -68,7 +68,8 @@ fn await_result(
     receipt: &RenewalReceipt,
     timeout: Duration,
 ) -> io::Result<Row> {
-    let (name, node) = (percent_encode(&receipt.name), percent_encode(&receipt.node));
+    let name = percent_encode(&receipt.name);
+    let node = percent_encode(&receipt.node);
     let clock = Clock::start();
     loop {
         let text = session.get(&format!("/status/certificates?name={name}&node={node}"))?;

@@ -24,7 +24,8 @@ pub(super) enum AltName {
 impl Subject {
     /// Parses a server's names and removes duplicates. The error lists every invalid name.
     pub(super) fn server<'a>(names: impl Iterator<Item = &'a String>) -> Result<Self, String> {
-        let (mut known, mut wrong) = (Vec::new(), Vec::new());
+        let mut known = Vec::new();
+        let mut wrong = Vec::new();
         for name in names {
             match AltName::parse(name) {
                 Ok(name) if known.contains(&name) => {}

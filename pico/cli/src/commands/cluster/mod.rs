@@ -231,7 +231,8 @@ fn print_urls(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bo
     } else {
         ""
     };
-    let (proxy, upstream) = (url(clients), url(agents));
+    let proxy = url(clients);
+    let upstream = url(agents);
     log::print_unescaped(&format!(
         "\nA cluster of {nodes} nodes is running behind a load balancer:\n\n  \
          clients at {proxy}\n  agents at {upstream}\n\n\

@@ -62,7 +62,8 @@ struct LogLine {
 impl Node {
     /// Creates the node with zero-based index `at`, without starting it.
     pub(super) fn new(at: usize) -> Self {
-        let (name, process) = (format!("node-{}", at + 1), Err("not started".into()));
+        let name = format!("node-{}", at + 1);
+        let process = Err("not started".into());
         Self {
             name,
             process,
@@ -243,7 +244,8 @@ impl Node {
         let ready = admin.filter(|_| !self.is_down()).map_or("-", check_ready);
         let at = |port: Option<SocketAddr>| port.map_or("-".into(), |port| port.to_string());
         let [proxy, upstream, admin, gossip] = self.ports.map(at);
-        let (name, state) = (self.name.clone(), self.describe_state().into());
+        let name = self.name.clone();
+        let state = self.describe_state().into();
         [name, state, ready.into(), pid, proxy, upstream, admin, gossip]
     }
 }

@@ -195,14 +195,16 @@ fn check_grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> 
     let reply = retry_until_routed(|| {
         caller.request("grpc", Method::POST, GRPC_METHOD_PATH, Some(message))
     })?;
-    let (status, why) = (reply.header_value("grpc-status"), reply.header_value("grpc-message"));
+    let status = reply.header_value("grpc-status");
+    let why = reply.header_value("grpc-message");
     expect(status == "0" && reply.body == message, || format!("grpc-status {status}: {why}"))?;
     Ok(format!("hello, grpc-status 0, {route}"))
 }
 
 /// Sends data through `pico forward` to a service that speaks first and replies after the FIN.
 fn check_raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
-    let (clock, data) = (Clock::start(), pseudorandom_bytes(1 << 20, 11));
+    let clock = Clock::start();
+    let data = pseudorandom_bytes(1 << 20, 11);
     let socket = loop {
         // Connections are reset until the node has a route to the endpoint.
         match tcp::connect(setup.forwarder.address) {
@@ -274,7 +276,8 @@ fn check_recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, Stri
         let there = agent.tunnel_nodes.first() == Some(&kept);
         agent.await_tunnels(2).map(|()| there)
     });
-    let (name, nodes) = (agent.name, agent.tunnel_nodes.clone());
+    let name = agent.name;
+    let nodes = agent.tunnel_nodes.clone();
     expect(waited.map_err(|error| error.to_string())?, || format!("{name} was offline"))?;
     let node = setup.nodes.iter().find(|node| Some(&node.name) == nodes.last());
     caller.set_proxy(node.ok_or_else(|| format!("{nodes:?} are not running"))?.backend.proxy);
@@ -303,7 +306,8 @@ fn check_agent_drain(caller: &mut Caller, setup: &mut Setup) -> Result<String, S
     let verify = |reply: &Exchange| {
         expect(reply.status() == 200 && reply.body == body, || {
             let text: String = reply.text().chars().take(200).collect();
-            let (id, status) = (reply.id, reply.status());
+            let id = reply.id;
+            let status = reply.status();
             format!("request {id}: {status} with {} bytes: {text}", reply.body.len())
         })
     };

@@ -47,7 +47,8 @@ impl App for GrpcEchoService {
 
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
-            let (now, limits) = (self.io.clock.now(), Arc::clone(&self.limits));
+            let now = self.io.clock.now();
+            let limits = Arc::clone(&self.limits);
             // A fixed seed is sufficient: this service needs no randomness for its calls.
             let http = http2::Machine::new(now, limits, Seed::new([0; 32]));
             self.io.accept(conn, http, ());

@@ -67,11 +67,12 @@ impl Setup {
         for at in 1..=NODE_COUNT {
             nodes.push(P::block_on(Node::start::<P>(at, nodes.first().map(|node| node.gossip)))??);
         }
-        let (proxy, upstream) =
-            (listen::bind(ephemeral_address())?, listen::bind(ephemeral_address())?);
+        let proxy = listen::bind(ephemeral_address())?;
+        let upstream = listen::bind(ephemeral_address())?;
         let backends = nodes.iter().map(|node| node.backend).collect();
         let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
-        let (mut agents, mut threads) = (Vec::new(), Vec::new());
+        let mut agents = Vec::new();
+        let mut threads = Vec::new();
         for (name, endpoint, tunnels) in AGENTS {
             let service = match endpoint {
                 "grpc" => grpc,

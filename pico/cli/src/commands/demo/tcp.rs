@@ -23,11 +23,13 @@ impl Forwarder {
     /// Opens a local port whose connections go to the proxy port at `proxy`.
     pub(super) fn start<P: Platform>(proxy: SocketAddr) -> io::Result<Self> {
         let mut config = Forward::default();
-        (config.server.host, config.server.port) = (proxy.ip().to_string(), proxy.port());
+        config.server.host = proxy.ip().to_string();
+        config.server.port = proxy.port();
         let endpoint = parse_tcp_endpoint(ENDPOINT).map_err(io::Error::other)?;
         config.listeners.push((endpoint, vec![(Ipv4Addr::LOCALHOST, 0).into()]));
         let ports = BoundPorts::bind(config)?;
-        let (address, drain) = (ports.addresses()?[0], Box::new(ports.drain_trigger()));
+        let address = ports.addresses()?[0];
+        let drain = Box::new(ports.drain_trigger());
         let thread = spawn("demo-forward", || ports.run::<P>(false))?;
         Ok(Self { address, drain, thread })
     }
@@ -59,7 +61,8 @@ pub(super) fn start_echo_service() -> io::Result<SocketAddr> {
 
 /// Connects and waits for the service's greeting.
 pub(super) fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let (mut socket, mut greeting) = (TcpStream::connect(address)?, [0; GREETING.len()]);
+    let mut socket = TcpStream::connect(address)?;
+    let mut greeting = [0; GREETING.len()];
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.set_write_timeout(Some(TIMEOUT))?;
     socket.read_exact(&mut greeting)?;

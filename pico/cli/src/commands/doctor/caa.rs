@@ -79,7 +79,8 @@ impl Policy {
     }
 
     fn suggest_fix(&self, identity: &str) -> String {
-        let (domain, record @ Record { tag, .. }) = (&self.domain, &self.records[0]);
+        let domain = &self.domain;
+        let record @ Record { tag, .. } = &self.records[0];
         if record.is_unknown_and_critical() {
             return format!("remove the CAA record {tag} of {domain}, or set its flags to 0");
         }

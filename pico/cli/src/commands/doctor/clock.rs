@@ -27,7 +27,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Some(theirs) = date.and_then(|date| u64::try_from(date.as_second()).ok()) else {
         return Ok(Outcome::Skipped(format!("{peer} sends no Date header")));
     };
-    let (ours, skew) = (Clock::unix_now(), Clock::unix_now().abs_diff(theirs));
+    let ours = Clock::unix_now();
+    let skew = Clock::unix_now().abs_diff(theirs);
     if skew > SKEW_MAX {
         let direction = if ours > theirs { "ahead of" } else { "behind" };
         return Err(Problem::new(

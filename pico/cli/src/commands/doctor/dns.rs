@@ -20,7 +20,8 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if let Some(skipped) = cx.skip_if_proxied() {
         return Ok(skipped);
     }
-    let (mut found, mut origins) = (Vec::new(), cx.origins.clone());
+    let mut found = Vec::new();
+    let mut origins = cx.origins.clone();
     for origin in &mut origins {
         origin.addresses = resolve(cx, &origin.host, &origin.record_name)?;
         let text = format!("{} is {}", origin.record_name, join_with_commas(&origin.addresses));

@@ -26,13 +26,15 @@ impl Origin {
 
     /// Resolves a name below `domain`, which the server of this origin also serves.
     pub(super) fn for_wildcard(&self, domain: &str, resolver: &Resolver) -> Result<Self, Problem> {
-        let (name, host) = (format!("*.{domain}"), format!("pico-doctor.{domain}"));
+        let name = format!("*.{domain}");
+        let host = format!("pico-doctor.{domain}");
         let addresses =
             resolver.lookup_addresses(&host).map_err(|why| resolver_problem(&name, &why))?;
         if !addresses.is_empty() {
             return Ok(Self { host, record_name: name, addresses, ..self.clone() });
         }
-        let (mut what, mut missing) = (format!("{name} does not resolve"), vec![name]);
+        let mut what = format!("{name} does not resolve");
+        let mut missing = vec![name];
         if self.record_name.strip_prefix('*').is_some_and(|parent| domain.ends_with(parent)) {
             what = format!(
                 "{what}: {} no longer applies once any record exists at or below {domain}",

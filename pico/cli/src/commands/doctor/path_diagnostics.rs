@@ -64,7 +64,8 @@ impl PathDiagnostics<'_> {
             ("acme.dns.bind-addr", self.dns_address, &main, "set acme.dns.command instead"),
         ];
         let conflicts = ports.into_iter().filter_map(|(key, bound, own, alternative)| {
-            let (bound, port) = (bound?, bound?.port());
+            let bound = bound?;
+            let port = bound.port();
             let ips = own.iter().copied().chain([bound.ip()]);
             let mut ips = ips.filter(|ip| !ip.is_unspecified() && listens_on(bound, *ip));
             let at = (ips.find(|ip| check_tcp_connect((*ip, port).into()).is_ok())?, port).into();
@@ -178,7 +179,8 @@ impl PathDiagnostics<'_> {
 
     /// Explains why this machine cannot connect to `target`, although its node runs.
     pub(super) fn explain_connect_failure(&self, target: SocketAddr) -> Option<Problem> {
-        let (ip, own) = (target.ip(), self.address_behind_nat(target.ip())?);
+        let ip = target.ip();
+        let own = self.address_behind_nat(target.ip())?;
         check_tcp_connect(reachable_address(self.target.node()?.server.proxy)).ok()?;
         let hairpins = self
             .web_responders(&self.probe_url.host, ip)
@@ -187,7 +189,8 @@ impl PathDiagnostics<'_> {
     }
 
     fn other_program_problem(&self, at: SocketAddr, evidence: &str) -> Problem {
-        let (ip, port) = (at.ip(), at.port());
+        let ip = at.ip();
+        let port = at.port();
         let fix = if self.is_local(ip) {
             format!("{}, or make it forward requests to the node", stop_program_hint(port))
         } else if let Some(own) = self.address_behind_nat(ip) {

@@ -33,12 +33,14 @@ pub(super) fn identify_responder(
     to: SocketAddr,
     secure: bool,
 ) -> Responder {
-    (client.redirects_max, client.use_proxy, client.timeout) = (0, false, TIMEOUT);
+    client.redirects_max = 0;
+    client.use_proxy = false;
+    client.timeout = TIMEOUT;
     // The request has no credentials, and another program is unlikely to have a valid certificate.
     client.tls.insecure = true;
     client.host_overrides.insert(host.into(), vec![to.ip()]);
-    let (scheme, authority) =
-        (if secure { "https" } else { "http" }, format_host_port(host, to.port()));
+    let scheme = if secure { "https" } else { "http" };
+    let authority = format_host_port(host, to.port());
     let Ok(url) = Url::parse(&format!("{scheme}://{authority}{PATH}")) else {
         return Responder::Unknown;
     };
@@ -65,7 +67,8 @@ fn classify(Response { head, body }: &Response) -> Responder {
         let value = String::from_utf8_lossy(head.fields.get(name)?);
         Some(format!("{name}: {value:.80}"))
     };
-    let (server, proxy) = (header("server"), PROXY_HEADERS.into_iter().find_map(header));
+    let server = header("server");
+    let proxy = PROXY_HEADERS.into_iter().find_map(header);
     let is_pico =
         serde_json::from_slice::<api::Error>(body).is_ok_and(|error| !error.request_id.is_empty());
     match (server, proxy) {

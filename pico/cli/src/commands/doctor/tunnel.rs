@@ -179,8 +179,8 @@ impl TestTunnel {
         // A web server in front of the node selects the site by the Host header.
         let authority = address.map(|_| format_host_port(&host, port));
         if let Some(ip) = address {
-            let (scheme, host_port) =
-                (if secure { "https" } else { "http" }, format_host_port(&ip.to_string(), port));
+            let scheme = if secure { "https" } else { "http" };
+            let host_port = format_host_port(&ip.to_string(), port);
             keys.push(("connect.url", format!("{scheme}://{host_port}{path}")));
             keys.push(("connect.proxy-url", "off".into()));
             keys.extend(secure.then_some(("connect.tls.server-name", host)));

@@ -54,7 +54,8 @@ impl WebServer {
     /// Returns `None` unless the subject is a node that only a proxy on its machine can reach.
     pub(super) fn detect(subject: &TargetServer) -> Option<Self> {
         let local = subject.node()?;
-        let (node, port) = (local.server.proxy, Origin::parse(&local.public_url()?).ok()?.port);
+        let node = local.server.proxy;
+        let port = Origin::parse(&local.public_url()?).ok()?.port;
         let mut trusted = local.server.node.trusted_proxies.iter();
         let is_behind = node.ip().is_loopback()
             && node.port() != port
@@ -72,9 +73,12 @@ impl WebServer {
     /// Checks that the web server forwards the domain and the names under it. The later checks
     /// report unreachable addresses and untrusted certificates.
     pub(super) fn check(&self, origins: &[Origin], mut client: Client) -> Result<Outcome, Problem> {
-        (client.redirects_max, client.use_proxy, client.timeout) = (0, false, TIMEOUT);
+        client.redirects_max = 0;
+        client.use_proxy = false;
+        client.timeout = TIMEOUT;
         client.tls.clone_from(&self.tls);
-        let (mut forwarded, mut missing) = (Vec::new(), Vec::new());
+        let mut forwarded = Vec::new();
+        let mut missing = Vec::new();
         let agents_and_endpoints = origins.first().into_iter().chain(origins.last());
         for origin in agents_and_endpoints.filter(|origin| origin.port == self.port) {
             let is_open = |ip: &&IpAddr| check_tcp_connect((**ip, self.port).into()).is_ok();
@@ -175,7 +179,8 @@ impl WebServer {
 
     /// Returns the certificate that `at` presents for `host`.
     fn fetch_certificate(&self, at: SocketAddr, host: &str) -> Option<Vec<u8>> {
-        let (config, name) = (self.tls.open().ok()?, self.tls.name(host).ok()?);
+        let config = self.tls.open().ok()?;
+        let name = self.tls.name(host).ok()?;
         let mut tls = ClientConnection::new(config, name).ok()?;
         let mut socket = TcpStream::connect_timeout(&at, TIMEOUT).ok()?;
         socket.set_read_timeout(Some(TIMEOUT)).ok()?;

@@ -50,7 +50,8 @@ impl BoundPorts {
     /// Forwards connections until a shutdown has completed. If `signals` is set, the first shutdown
     /// signal starts one, and the second exits the process.
     pub(in crate::commands) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
-        let (_watcher, drain) = (watch_token(&self.config, &self.mailboxes)?, self.drain_trigger());
+        let _watcher = watch_token(&self.config, &self.mailboxes)?;
+        let drain = self.drain_trigger();
         let Self { config, sockets, mailboxes } = self;
         let server = &config.server_name();
         P::block_on(async {
@@ -86,7 +87,8 @@ pub(super) fn watch_token(
     if file.is_none() && login.is_none() {
         return Ok(None);
     }
-    let (mailboxes, mut current) = (mailboxes.clone(), config.token.clone());
+    let mailboxes = mailboxes.clone();
+    let mut current = config.token.clone();
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
         let found =
@@ -108,7 +110,8 @@ pub(super) fn watch_token(
 /// Addresses that this machine lacks are skipped. The first of the others must be free, because
 /// most clients would otherwise reach another program.
 fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
-    let (mut sockets, mut error) = (Vec::<TcpListener>::new(), None);
+    let mut sockets = Vec::<TcpListener>::new();
+    let mut error = None;
     for mut address in addresses.iter().copied() {
         if let Some(first) = sockets.first() {
             address.set_port(first.local_addr()?.port());

@@ -106,10 +106,11 @@ fn stop_on_client_exit(
     const INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
     /// Leaves time to deliver the client's last data if only one node has restarted.
     const CHECKS_BEFORE_STOP: u32 = 3;
-    let (parent, mut checks) = (parent_id(), 0);
+    let parent = parent_id();
+    let mut checks = 0;
     pico_io::run::watch::Watcher::spawn(INTERVAL, move || {
-        let (is_orphan, has_no_writer) =
-            (parent_id() != parent, is_hung_up(&io::stdin(), PollFlags::IN));
+        let is_orphan = parent_id() != parent;
+        let has_no_writer = is_hung_up(&io::stdin(), PollFlags::IN);
         let has_left = if progress.has_output_ended.load(Relaxed) {
             is_orphan && has_no_writer
         } else {

@@ -91,10 +91,12 @@ fn render_server_blocks(plan: &Plan) -> String {
         text
     };
     // Only this form of `http2` works both before and after nginx 1.25.1.
-    let (http, https) = (listen(HTTP_PORT, ""), listen(HTTPS_PORT, " ssl http2"));
-    let (domain, proxy) = (&plan.domain, plan.directory.join(PROXY_FILE));
-    let (node, redirect) =
-        (plan.config_value(PROXY_ADDRESS_KEY), plan.config_value(REDIRECT_ADDRESS_KEY));
+    let http = listen(HTTP_PORT, "");
+    let https = listen(HTTPS_PORT, " ssl http2");
+    let domain = &plan.domain;
+    let proxy = plan.directory.join(PROXY_FILE);
+    let node = plan.config_value(PROXY_ADDRESS_KEY);
+    let redirect = plan.config_value(REDIRECT_ADDRESS_KEY);
     let mut text = format!(
         "\
 upstream pico {{ server {node}; keepalive 32; }}
@@ -111,7 +113,8 @@ server {{
     );
     for name in [domain.clone(), format!("*.{domain}")] {
         let file = plan.export_directory().join(name.replace('*', "_") + ".pem");
-        let (file, proxy) = (file.display(), proxy.display());
+        let file = file.display();
+        let proxy = proxy.display();
         let _ = write!(
             text,
             "\

@@ -61,11 +61,15 @@ impl Plan {
     pub(super) fn render_config(&self) -> String {
         let line = |key: &str| self.config_line(key);
         let path = |name: &str| quote_yaml(&self.directory.join(name).display().to_string());
-        let (domain, tokens, cluster) = (&self.domain, path(TOKEN_KEYS), path(CLUSTER_KEYS));
+        let domain = &self.domain;
+        let tokens = path(TOKEN_KEYS);
+        let cluster = path(CLUSTER_KEYS);
         let state = quote_yaml(&self.state_directory().display().to_string());
-        let (acme, proxy) = (self.acme_section(), self.proxy_section());
+        let acme = self.acme_section();
+        let proxy = self.proxy_section();
         let public_url = https_url(&format!("*.{domain}"), self.public_port());
-        let (upstream, admin) = (line(UPSTREAM_ADDRESS_KEY), line(ADMIN_ADDRESS_KEY));
+        let upstream = line(UPSTREAM_ADDRESS_KEY);
+        let admin = line(ADMIN_ADDRESS_KEY);
         let gossip = match line(GOSSIP_ADDRESS_KEY).as_str() {
             "" => "#gossip:\n#  bind-addr: 10.0.0.1:8004\n".to_owned(),
             line => format!("gossip:\n{line}"),
@@ -111,7 +115,8 @@ cluster:
         if !self.uses_acme() {
             return String::new();
         }
-        let (domain, line) = (&self.domain, |key| self.config_line(key));
+        let domain = &self.domain;
+        let line = |key| self.config_line(key);
         let mut keys = [ACME_EMAIL_KEY, ACME_DIRECTORY_KEY, ACME_ROOT_CAS_KEY, "acme.profile"]
             .map(line)
             .concat();
@@ -166,7 +171,8 @@ acme:
 
     /// Returns the steps that remain after the files `names` were written.
     pub(super) fn instructions(&self, names: &[&str]) -> String {
-        let (names, directory) = (names.join(", "), self.directory.display());
+        let names = names.join(", ");
+        let directory = self.directory.display();
         let is_here = env::current_dir().is_ok_and(|here| here == self.directory);
         let file = if is_here {
             FILE_NAME.into()
@@ -184,8 +190,9 @@ acme:
         } else {
             (format!("pico server --config {file}"), "pico".into(), config)
         };
-        let (records, ports, notes) =
-            (self.dns_records(), self.describe_public_ports(), self.notes());
+        let records = self.dns_records();
+        let ports = self.describe_public_ports();
+        let notes = self.notes();
         let at_boot = if self.is_in_container {
             format!("\n   {CONTAINER_START_ADVICE}\n")
         } else if self.is_system_service() {
@@ -199,8 +206,9 @@ acme:
             WebServer::Caddy => (format!("3. {}\n", caddy::setup_instructions(self)), 4),
             WebServer::None | WebServer::Other => (String::new(), 3),
         };
-        let (domain, placement, second_node) =
-            (&self.domain, self.describe_web_server_setup(), self.second_node_instructions());
+        let domain = &self.domain;
+        let placement = self.describe_web_server_setup();
+        let second_node = self.second_node_instructions();
         format!(
             "\
 Wrote {names} to {directory}.
@@ -270,7 +278,8 @@ To add a second node, which shares the certificates and accepts the same invites
             addresses.insert(0, ("A", "<this machine's public IP address>".into()));
         }
         let zone = format!("_acme-challenge.{domain}.");
-        let (mut text, width) = (String::new(), zone.len());
+        let mut text = String::new();
+        let width = zone.len();
         for name in [format!("{domain}."), format!("*.{domain}.")] {
             for (kind, address) in &addresses {
                 let _ = writeln!(text, "     {name:<width$}  {kind:<4}  {address}");

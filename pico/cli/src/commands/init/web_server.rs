@@ -87,7 +87,8 @@ impl ListeningSockets {
 /// Parses a line of `/proc/net/tcp` or `tcp6`, in which an address consists of native 32-bit words.
 fn parse_listener(line: &str) -> Option<SocketAddr> {
     let mut fields = line.split_whitespace();
-    let ((hex, port), state) = (fields.nth(1)?.split_once(':')?, fields.nth(1)?);
+    let (hex, port) = fields.nth(1)?.split_once(':')?;
+    let state = fields.nth(1)?;
     let mut bytes = Vec::new();
     for start in (0..hex.len()).step_by(8) {
         bytes.extend(u32::from_str_radix(hex.get(start..start + 8)?, 16).ok()?.to_ne_bytes());

@@ -88,7 +88,8 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
                 return why;
             }
             warnings(&json!(total)).for_each(warn);
-            let (records, all) = (total.restored, pages.len());
+            let records = total.restored;
+            let all = pages.len();
             let progress = format!("{done} of {all} pages were restored, with {records} records");
             io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
         })?;
@@ -138,8 +139,8 @@ fn load_pages(matches: &ArgMatches) -> Result<Vec<Value>, Refusal> {
 /// deletion leaves a record, so only a node that is behind or has lost its state lacks one.
 fn required_records(path: &Path) -> Option<RequiredVersions> {
     let pages = backup_file::read(&mut File::open(path).ok()?).ok()?;
-    let (all, now) =
-        (pages.iter().flat_map(backup_file::page_records).flatten(), Clock::unix_now());
+    let all = pages.iter().flat_map(backup_file::page_records).flatten();
+    let now = Clock::unix_now();
     let lasting = all.filter(|record| record.expires.as_unix() > now && !is_bookkeeping(record));
     let lag = |kind| if kind == Kind::USAGE { USAGE_LAG_MILLIS } else { 0 };
     Some(
@@ -163,7 +164,9 @@ fn export(
     mut required: RequiredVersions,
 ) -> io::Result<Value> {
     let mut writer = Writer::start(out)?;
-    let (mut after, mut records, mut notes) = (None, 0, Vec::new());
+    let mut after = None;
+    let mut records = 0;
+    let mut notes = Vec::new();
     loop {
         let response =
             send_unconditional(session, Method::POST, "/backup", &json!({ "after": after }))?;
@@ -176,7 +179,8 @@ fn export(
         }
         writer.append(&response)?;
         collect_warnings(&mut notes, &response);
-        (records, after) = (records + page.count, page.next);
+        records += page.count;
+        after = page.next;
         if after.is_none() {
             if !required.is_empty() {
                 return Err(io::Error::other(format!("{} {NODE_BEHIND_MESSAGE}", required.len())));

@@ -53,7 +53,8 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         _ => get(session, &target)?,
     };
     let domain: Domain = parse(&response)?;
-    let (mut text, mut records) = (format_details(&domain), Table::new(&["NAME", "TYPE", "VALUE"]));
+    let mut text = format_details(&domain);
+    let mut records = Table::new(&["NAME", "TYPE", "VALUE"]);
     for record in domain.missing_records {
         records.add_row([record.name, record.kind, record.value]);
     }

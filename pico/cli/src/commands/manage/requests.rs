@@ -97,7 +97,9 @@ pub(super) fn fetch_pages(
         .collect();
     let limit = matches.get_one::<usize>("limit").copied().unwrap_or(usize::MAX);
     let mut coverage = None;
-    let (mut items, mut after, mut notes) = (Vec::new(), String::new(), Warnings::default());
+    let mut items = Vec::new();
+    let mut after = String::new();
+    let mut notes = Warnings::default();
     loop {
         let size = PAGE_ITEMS.min(limit - items.len());
         let page = get(session, &format!("{path}?limit={size}{query}{after}"))?;
@@ -113,7 +115,8 @@ pub(super) fn fetch_pages(
             all["next"] = page["next"].clone();
             all[key] = items.into();
             if let Some((is_complete, final_before)) = coverage {
-                (all["complete"], all["final_before"]) = (json!(is_complete), json!(final_before));
+                all["complete"] = json!(is_complete);
+                all["final_before"] = json!(final_before);
             }
             return Ok(all);
         };

@@ -151,7 +151,8 @@ fn apply_flags(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<()
     rule.extend(parse::<Map<_, _>>(&json!(keys))?);
     let mut users = rule.remove("users").as_ref().map(parse).transpose()?.unwrap_or_default();
     edit_users(&mut users, matches)?;
-    let (has_users, has_allow) = (!users.is_empty(), rule.contains_key("allow"));
+    let has_users = !users.is_empty();
+    let has_allow = rule.contains_key("allow");
     let before = rule.remove("access");
     let access = match before.as_ref().and_then(Value::as_str) {
         _ if matches.contains_id("access") => arg_value(matches, "access"),

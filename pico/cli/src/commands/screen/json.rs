@@ -90,7 +90,8 @@ pub(super) fn format_log_event(event: &LogEvent) -> Option<String> {
             listener_event("moving", endpoint, service, json!({ "node": node }))
         }
         LogEvent::Offline { endpoint, service, server, why, retry } => {
-            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let why = describe_outage(*why, endpoint);
+            let retry = millis(*retry);
             let fields = json!({ "server": server, "why": why, "retry_ms": retry });
             listener_event("offline", endpoint, service, fields)
         }
@@ -99,7 +100,8 @@ pub(super) fn format_log_event(event: &LogEvent) -> Option<String> {
             listener_event("tunnel_up", endpoint, service, fields)
         }
         LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
-            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let why = describe_outage(*why, endpoint);
+            let retry = millis(*retry);
             let fields = json!({ "node": node, "server": server, "why": why, "retry_ms": retry });
             listener_event("tunnel_down", endpoint, service, fields)
         }

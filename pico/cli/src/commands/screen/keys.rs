@@ -84,7 +84,8 @@ mod unix {
     /// Disables line buffering and echo. Keys such as Ctrl-C still send signals. This is called
     /// repeatedly, because another foreground program may have reset the modes.
     fn disable_line_mode() {
-        let (mut modes, stdin) = (lock(&MODES), stdin());
+        let mut modes = lock(&MODES);
+        let stdin = stdin();
         let lines = LocalModes::ICANON | LocalModes::ECHO;
         if let Ok(mut now) = tcgetattr(&stdin)
             && now.local_modes.intersects(lines)

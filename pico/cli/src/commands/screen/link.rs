@@ -15,7 +15,8 @@ impl Screen {
         url: &str,
         link: &PrivateLink,
     ) {
-        let (address, expires) = (url.to_owned() + &link.target(), link.expires().as_unix());
+        let address = url.to_owned() + &link.target();
+        let expires = link.expires().as_unix();
         let time = Clock::local(expires).unwrap_or_else(|| "never".into());
         let place =
             if url.is_empty() { format!(" on the host of {endpoint}") } else { String::new() };

@@ -265,7 +265,8 @@ impl ScreenRenderer {
 
     fn viewport(&self) -> Viewport {
         let (height, width) = self.term.size();
-        let (height, width) = (usize::from(height), usize::from(width));
+        let height = usize::from(height);
+        let width = usize::from(width);
         Viewport { width, height, has_color: console::colors_enabled() }
     }
 }

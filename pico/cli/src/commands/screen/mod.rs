@@ -386,7 +386,8 @@ pub(crate) struct AmbiguousListeners {
 
 impl AmbiguousListeners {
     fn of(listed: &[DisplayedListener]) -> Self {
-        let (mut seen, mut shared) = (BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut shared = BTreeSet::new();
         for DisplayedListener { endpoint, .. } in listed {
             if !seen.insert(endpoint) {
                 shared.insert(endpoint.clone());

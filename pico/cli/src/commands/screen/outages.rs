@@ -52,7 +52,8 @@ mod tests {
         assert!(printed(offline("two", Fault::Refused, 200)));
         assert!(printed(offline("one", Fault::Refused, 2_000)));
         assert!(printed(offline("one", Fault::Reset, 10)));
-        let (endpoint, service) = ("a".into(), "one".into());
+        let endpoint = "a".into();
+        let service = "one".into();
         assert!(printed(LogEvent::Online {
             endpoint,
             service,

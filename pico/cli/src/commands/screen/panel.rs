@@ -419,7 +419,8 @@ fn render_listeners(rows: &[ListenerRow], now: Instant, viewport: Viewport) -> V
     let widest = |text: fn(&DisplayedListener) -> &str| {
         seen.iter().map(|row| text(&row.listener).len()).max().unwrap_or(0).min(most)
     };
-    let (first, second) = (widest(|l| &l.endpoint), widest(|l| &l.service));
+    let first = widest(|l| &l.endpoint);
+    let second = widest(|l| &l.service);
     let line = |row: &&ListenerRow| {
         let endpoint = truncate_str(&row.listener.endpoint, first, "…");
         let service = service_url(&row.listener.service);
@@ -430,7 +431,8 @@ fn render_listeners(rows: &[ListenerRow], now: Instant, viewport: Viewport) -> V
     let mut lines: Vec<String> = seen.iter().map(line).collect();
     if !hidden.is_empty() {
         let online = |row: &&&ListenerRow| matches!(row.status, Status::Online { .. });
-        let (all, online) = (hidden.len(), hidden.iter().filter(online).count());
+        let all = hidden.len();
+        let online = hidden.iter().filter(online).count();
         lines.push(format!("and {all} more, {online} online"));
     }
     lines
@@ -451,7 +453,8 @@ fn offline_reasons(rows: &[ListenerRow]) -> Vec<String> {
 }
 
 fn format_status(status: &Status, now: Instant, viewport: Viewport) -> String {
-    let (bad, good) = (Style::new().red(), Style::new().green());
+    let bad = Style::new().red();
+    let good = Style::new().green();
     match status {
         Status::Refused(why) => format!("{}   {why}", colorize(&bad, "refused", viewport)),
         Status::Offline { retry_at, .. } => {
@@ -466,7 +469,8 @@ fn format_status(status: &Status, now: Instant, viewport: Viewport) -> String {
         Status::Connecting => "connecting".into(),
         Status::Online { nodes } => {
             let names: Vec<&str> = nodes.iter().map(|(node, _)| &**node).collect();
-            let (word, names) = (colorize(&good, "online", viewport), names.join(", "));
+            let word = colorize(&good, "online", viewport);
+            let names = names.join(", ");
             let rtt = nodes.iter().map(|(_, rtt)| *rtt).min().unwrap_or_default();
             format!("{word}   node {}   rtt {} ms", escape(&names), millis(rtt))
         }

@@ -41,16 +41,19 @@ pub(super) fn format_log_event(event: &LogEvent, shared: &AmbiguousListeners) ->
         }
         LogEvent::Offline { endpoint, service, server, why, retry } => {
             let name = shared.display_name(endpoint, service);
-            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let why = describe_outage(*why, endpoint);
+            let retry = millis(*retry);
             format!("Status     {name} offline  {server}: {why}; next attempt in {retry} ms")
         }
         LogEvent::TunnelUp { endpoint, service, node, rtt } => {
-            let (name, rtt) = (shared.display_name(endpoint, service), millis(*rtt));
+            let name = shared.display_name(endpoint, service);
+            let rtt = millis(*rtt);
             format!("Tunnel     {name} up       node {node}   rtt {rtt} ms")
         }
         LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
             let name = shared.display_name(endpoint, service);
-            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let why = describe_outage(*why, endpoint);
+            let retry = millis(*retry);
             let node = if node.is_empty() { String::new() } else { format!("node {node}   ") };
             format!("Tunnel     {name} down     {node}{server}: {why}; next attempt in {retry} ms")
         }

@@ -82,12 +82,14 @@ pub(crate) fn start() -> io::Result<()> {
 /// Writes the status file now.
 pub(crate) fn write() {
     let Some(writer) = WRITER.get() else { return };
-    let (file, state) = (lock(&writer.file), lock(&writer.state));
-    let (mut endpoints, interruption): (Vec<_>, _) =
-        (state.endpoints.values().cloned().collect(), state.refusal_reason);
+    let file = lock(&writer.file);
+    let state = lock(&writer.state);
+    let mut endpoints: Vec<_> = state.endpoints.values().cloned().collect();
+    let interruption = state.refusal_reason;
     drop(state);
     for endpoint in endpoints.iter_mut().filter(|_| interruption.is_some()) {
-        (endpoint.status, endpoint.reason) = (Status::Offline, interruption.map(String::from));
+        endpoint.status = Status::Offline;
+        endpoint.reason = interruption.map(String::from);
     }
     let text = serde_json::to_string(&Report { started_ms: writer.started_ms, endpoints });
     // On a full disk, no status is better than an outdated one.
@@ -119,7 +121,10 @@ pub(super) fn set_access(endpoint: &str, service: &str, access: &ListenerAccess)
 /// Records an event, if it affects the status.
 pub(super) fn record_event(event: &LogEvent) {
     if let LogEvent::Online { endpoint, service, .. } = event {
-        update_endpoint(endpoint, service, |row| (row.status, row.reason) = (Status::Online, None));
+        update_endpoint(endpoint, service, |row| {
+            row.status = Status::Online;
+            row.reason = None;
+        });
     } else if let LogEvent::Offline { endpoint, service, server, why, .. } = event {
         update_endpoint(endpoint, service, |row| {
             row.set_offline(format!("{server}: {}", describe_outage(*why, endpoint)));
@@ -158,7 +163,8 @@ fn set_service_error(endpoint: &str, service: &str, error: Option<String>) {
 
 impl Endpoint {
     fn set_offline(&mut self, reason: String) {
-        (self.status, self.reason) = (Status::Offline, Some(reason));
+        self.status = Status::Offline;
+        self.reason = Some(reason);
     }
 }
 

@@ -152,7 +152,8 @@ fn run_in(
     let result = if is_valid(&first) { first } else { attempts.find(is_valid).unwrap_or(first) };
     let user = &account.name;
     let output = result.map_err(|why| {
-        let (program, directory) = (shell_quote_path(program), shell_quote_path(directory));
+        let program = shell_quote_path(program);
+        let directory = shell_quote_path(directory);
         Refusal(format!(
             "the user {user} cannot run {program} in {directory}: {why}; copy the program to \
              /usr/local/bin, change the directory, or pass --{RUN_AS_ARG}"
@@ -354,7 +355,8 @@ fn require_state_directory_access(directory: &Path) -> Result<(), Refusal> {
         access(directory, Access::READ_OK | Access::WRITE_OK) == Err(rustix::io::Errno::ACCESS);
     // systemd changes the owner of its own state directory.
     if is_denied && directory != Path::new(super::systemd::STATE_DIRECTORY) {
-        let (user, directory) = (Account::current().name, shell_quote_path(directory));
+        let user = Account::current().name;
+        let directory = shell_quote_path(directory);
         return Err(Refusal(format!(
             "state-dir: {user} cannot write to {directory}; run sudo chown -R {user} {directory}"
         )));

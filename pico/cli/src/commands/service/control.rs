@@ -127,7 +127,8 @@ pub(super) fn wait_for_start(
             current().is_none_or(|all| all.iter().all(is_settled))
         });
     }
-    let (name, endpoints) = (&service.name, current());
+    let name = &service.name;
+    let endpoints = current();
     let logs = service.command("logs");
     if service.state() != State::Running {
         let reasons = endpoints.iter().flatten().filter_map(|endpoint| endpoint.reason.as_deref());
@@ -153,7 +154,8 @@ fn restart_and_wait(
     flags: &Flags<'_>,
     verb: &str,
 ) -> Result<(), Failure> {
-    let (InstalledService { manager, name }, now) = (service, Clock::milliseconds_since_1970());
+    let InstalledService { manager, name } = service;
+    let now = Clock::milliseconds_since_1970();
     if apply_steps(manager.restart(name)?, flags, *manager)? {
         wait_for_start(service, now, &format!("{verb} {name}"), |_| Vec::new())?;
     }

@@ -48,7 +48,8 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
     warn_about_dropped_settings(&service, &installed);
     let now = Clock::milliseconds_since_1970();
     if apply_steps(manager.install(&service)?, &flags, &*manager)? {
-        let (name, scope) = (&service.name, manager.scope().name());
+        let name = &service.name;
+        let scope = manager.scope().name();
         let headline = format!("Installed and started {name}, a {scope} service");
         wait_for_start(&installed, now, &headline, |endpoints| {
             describe_new_service(&service, endpoints)
@@ -112,7 +113,8 @@ fn check_protection_kept(
 
 /// Rejects a service that differs from the installed one in more than the values of its variables.
 fn check_settings_kept(service: &Service, target: &InstalledService<'_>) -> Result<(), Refusal> {
-    let (Some(old), new) = (target.record(), &service.record) else { return Ok(()) };
+    let Some(old) = target.record() else { return Ok(()) };
+    let new = &service.record;
     let has_moved = service.requirements.uses_working_directory() && old.directory != new.directory;
     if old.arguments == new.arguments && old.variables == new.variables && !has_moved {
         return Ok(());

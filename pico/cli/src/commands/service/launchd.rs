@@ -139,7 +139,8 @@ impl Manager for Launchd {
 
     fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal> {
         let name = &service.name;
-        let (directory, file) = (self.directory(name), self.plist_file(name));
+        let directory = self.directory(name);
+        let file = self.plist_file(name);
         let owner = (self.scope == Scope::System).then_some(service.account.id);
         let mut steps = Vec::new();
         if self.scope == Scope::User {
@@ -161,7 +162,8 @@ impl Manager for Launchd {
     }
 
     fn uninstall_steps(&self, name: &str) -> Vec<Step> {
-        let (file, directory) = (self.plist_file(name), self.directory(name).0);
+        let file = self.plist_file(name);
+        let directory = self.directory(name).0;
         vec![self.stop(name), Step::remove(file), Step::remove(directory)]
     }
 

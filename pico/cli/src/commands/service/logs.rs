@@ -21,7 +21,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Prints the last `lines` lines of a supervisor's log, and then new lines if `follows`.
 pub(super) fn print_file(path: &Path, lines: usize, follows: bool) -> io::Result<()> {
-    let (mut offset, mut limit) = (0, lines);
+    let mut offset = 0;
+    let mut limit = lines;
     loop {
         let text = match read_lines(path, &mut offset) {
             Ok(text) => text,
@@ -49,7 +50,8 @@ pub(super) fn print_file(path: &Path, lines: usize, follows: bool) -> io::Result
 
 /// Reads the complete lines after `offset`, and advances it. Starts over if the file was rotated.
 fn read_lines(path: &Path, offset: &mut u64) -> io::Result<String> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    let mut file = File::open(path)?;
+    let mut bytes = Vec::new();
     if file.metadata()?.len() < *offset {
         *offset = 0;
     }

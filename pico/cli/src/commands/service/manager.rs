@@ -182,7 +182,8 @@ impl Flags<'_> {
     }
 
     fn open(&self, scope: Scope) -> Result<Box<dyn Manager>, Refusal> {
-        let (name, root) = (self.manager_name(), self.get::<PathBuf>(ROOT_ARG));
+        let name = self.manager_name();
+        let root = self.get::<PathBuf>(ROOT_ARG);
         if name != NATIVE_MANAGER && root.is_none() && !self.is_set(DRY_RUN_ARG) {
             return Err(Refusal(format!(
                 "--{MANAGER_ARG}: this system uses {NATIVE_MANAGER}; add --{DRY_RUN_ARG} to print \

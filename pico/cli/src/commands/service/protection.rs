@@ -78,7 +78,8 @@ pub(super) fn describe_lost_restrictions(
     new: &Record,
     replaces: bool,
 ) -> BTreeSet<String> {
-    let (mut lost, mut overlaps) = (BTreeSet::new(), replaces);
+    let mut lost = BTreeSet::new();
+    let mut overlaps = replaces;
     for now in new.protection.iter().flatten() {
         for before in [old.protection.as_deref().unwrap_or_default(), current] {
             let mut same: Vec<_> =

@@ -26,12 +26,17 @@ pub(super) struct InstalledService<'a> {
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let flags = Flags(vec![matches]);
-    let (managers, named) = (flags.managers_to_search()?, flags.get::<String>(NAME_ARG));
+    let managers = flags.managers_to_search()?;
+    let named = flags.get::<String>(NAME_ARG);
     let mut table = Table::new(&["NAME", "STATE", "SCOPE", "COMMAND"]);
-    let (mut objects, mut details, mut idle) = (Vec::new(), Vec::new(), None);
+    let mut objects = Vec::new();
+    let mut details = Vec::new();
+    let mut idle = None;
     for service in find_installed(&managers, named.as_deref())? {
         let InstalledService { manager, name } = &service;
-        let (state, scope, record) = (service.state(), manager.scope().name(), service.record());
+        let state = service.state();
+        let scope = manager.scope().name();
+        let record = service.record();
         // The file of a process that has exited is of interest only if it has the reason.
         let is_current = |all: &Vec<Endpoint>| match state {
             State::Running => true,

@@ -62,7 +62,8 @@ impl Step {
         Self::new(
             format!("# Copy {} to {}", shell_quote_path(&source), shell_quote_path(&file)),
             move || {
-                let (bytes, temporary) = (fs::read(&source)?, file.with_extension("new"));
+                let bytes = fs::read(&source)?;
+                let temporary = file.with_extension("new");
                 if fs::read(&file).is_ok_and(|old| old == bytes) {
                     return Ok(());
                 }
@@ -100,7 +101,8 @@ impl Step {
 
     /// Adds advice to the step's error.
     pub(super) fn with_hint(self, hint: impl Into<String>) -> Self {
-        let (Self { description, action }, hint) = (self, hint.into());
+        let Self { description, action } = self;
+        let hint = hint.into();
         Self::new(description, move || {
             action().map_err(|why| io::Error::other(format!("{why}\n{hint}")))
         })

@@ -49,7 +49,8 @@ impl Supervisor {
         let log = RotatingLog { path: directory.log_file() };
         let start = || -> io::Result<_> {
             let record = directory.record()?;
-            let ((stdin, input), (output, stdout)) = (io::pipe()?, io::pipe()?);
+            let (stdin, input) = io::pipe()?;
+            let (output, stdout) = io::pipe()?;
             let child = Command::new(std::env::current_exe()?)
                 .args(["service", EXEC_COMMAND])
                 .args(&record.arguments)

@@ -161,7 +161,8 @@ impl Manager for Systemd {
     fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal> {
         self.check(service)?;
         let Service { name, environment, .. } = service;
-        let (directory, file) = (self.directory(name), self.unit_file(name));
+        let directory = self.directory(name);
+        let file = self.unit_file(name);
         let variables = self.environment_file(name);
         let unit = self.render_unit(service, &variables);
         let hint = self.select_by_scope(
@@ -193,7 +194,8 @@ impl Manager for Systemd {
     }
 
     fn uninstall_steps(&self, name: &str) -> Vec<Step> {
-        let (file, mut steps) = (self.unit_file(name), Vec::new());
+        let file = self.unit_file(name);
+        let mut steps = Vec::new();
         if file.exists() {
             steps.extend([
                 self.stop(name),

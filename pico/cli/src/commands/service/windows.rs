@@ -29,8 +29,9 @@ impl Windows {
 
     /// Returns the steps that copy `source`, and create or update the service and start it.
     fn start(&self, name: &str, source: PathBuf, timeout: Duration) -> [Step; 2] {
-        let (program, directory, name) =
-            (self.program(name), self.directory(name).0, name.to_owned());
+        let program = self.program(name);
+        let directory = self.directory(name).0;
+        let name = name.to_owned();
         let description = format!(
             "# Create and start the service {name}, which runs as {ACCOUNT} at boot and restarts \
              after a failure:\n\"{}\" service run \"{}\"",
@@ -61,7 +62,8 @@ impl Manager for Windows {
     }
 
     fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal> {
-        let (name, directory) = (&service.name, self.directory(&service.name));
+        let name = &service.name;
+        let directory = self.directory(&service.name);
         let private = directory.private_directory();
         let system = PathBuf::from(env::var_os("SystemRoot").unwrap_or(r"C:\Windows".into()));
         let icacls = system.join("System32").join("icacls.exe");
@@ -89,7 +91,8 @@ impl Manager for Windows {
     fn stop(&self, name: &str) -> Step {
         let timeout =
             self.directory(name).record().map_or(Duration::ZERO, |record| record.stop_timeout());
-        let (program, name) = (self.program(name), name.to_owned());
+        let program = self.program(name);
+        let name = name.to_owned();
         Step::new(format!("# Stop the service {name}, if it is running"), move || {
             scm::stop(&name, timeout)?;
             // The process locks its program until it exits, shortly after the service has stopped.

@@ -20,7 +20,9 @@ pub(super) fn format_certificates(
 ) -> io::Result<String> {
     let heads = &["NAME", "STATE", "EXPIRES", "NEXT ORDER", "SOURCE", "PORTS", "NODES"];
     let mut table = Table::new(heads).with_optional_columns(&["PORTS", "NODES", "SOURCE"]);
-    let (mut notes, mut left, mut after) = (Vec::new(), limit, None);
+    let mut notes = Vec::new();
+    let mut left = limit;
+    let mut after = None;
     loop {
         let text = fetch(Some(left.min(PAGE_ROWS_MAX)), after.as_deref())?;
         let Envelope::<Page> { time, missing, fields: page, .. } = parse_response(&text)?;
@@ -29,8 +31,8 @@ pub(super) fn format_certificates(
             notes.extend(describe_error(&entry.row));
             table.add_row(cells(entry, time));
         }
-        (left, after) =
-            (left.saturating_sub(PAGE_ROWS_MAX), page.next.as_deref().map(percent_encode));
+        left = left.saturating_sub(PAGE_ROWS_MAX);
+        after = page.next.as_deref().map(percent_encode);
         if left == 0 || after.is_none() {
             break;
         }

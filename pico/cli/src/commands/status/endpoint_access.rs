@@ -13,7 +13,8 @@ impl EndpointAccess {
     /// Fetches at least `limit` of the endpoints whose ID contains `search`, in the order of their
     /// names. There are none if the node does not record traffic.
     pub(super) fn fetch(session: &mut Session, search: &str, limit: Option<usize>) -> Self {
-        let (mut rows, mut next) = (BTreeMap::new(), Some(0));
+        let mut rows = BTreeMap::new();
+        let mut next = Some(0);
         while let Some(offset) = next.filter(|at| *at < limit.unwrap_or(PAGE_ROWS_MAX)) {
             let query = format!("limit={PAGE_ROWS_MAX}&offset={offset}&search={search}");
             let json = session.get(&format!("/status/traffic/endpoints?{query}"));

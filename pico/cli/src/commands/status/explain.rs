@@ -35,7 +35,8 @@ pub(in crate::commands) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), 
     let target = format!("/status/requests/{}", utf8_percent_encode(id, NON_ALPHANUMERIC));
     let json = traffic::fetch_traffic(&mut Session::open::<P>(matches)?, &target)?;
     let found: Envelope<Requests> = view::parse_response(&json)?;
-    let (requests, warning) = (found.fields.requests, missing::warning(&found.missing));
+    let requests = found.fields.requests;
+    let warning = missing::warning(&found.missing);
     if matches.get_flag("json") {
         log::write_stdout(&json)?;
     } else if !requests.is_empty() {
@@ -53,8 +54,8 @@ pub(in crate::commands) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), 
 }
 
 fn describe_request(request: &Request) -> String {
-    let (at, is_tcp) =
-        (Clock::utc(request.at).unwrap_or_default(), matches!(&*request.protocol, "tcp" | "udp"));
+    let at = Clock::utc(request.at).unwrap_or_default();
+    let is_tcp = matches!(&*request.protocol, "tcp" | "udp");
     let status = if is_tcp { String::new() } else { format!(" with status {}", request.status) };
     let client = request.client.map_or("an unknown address".into(), |client| client.to_string());
     let mut lines = vec![
@@ -82,12 +83,14 @@ fn describe_request(request: &Request) -> String {
         Some(_) => {}
     }
     let upload = (request.bytes_in != 0 && !is_tcp).then_some(request.upload_ms);
-    let (response, end) = (request.response_ms, Some(request.total_ms));
+    let response = request.response_ms;
+    let end = Some(request.total_ms);
     let times = [("request body", upload), ("response headers", response), ("end", end)];
     let times = times
         .iter()
         .filter_map(|(name, ms)| Some(format!("{name} after {}", format_latency((*ms)?))));
-    let (received, sent) = (format_size(request.bytes_in), format_size(request.bytes_out));
+    let received = format_size(request.bytes_in);
+    let sent = format_size(request.bytes_out);
     lines.extend([
         ("timing", times.collect::<Vec<_>>().join(", ")),
         ("bytes", format!("{received} from the client, {sent} to the client")),
@@ -109,7 +112,8 @@ fn describe_attempt(attempt: &Hop, request: &Request) -> String {
         None if request.response_ms.is_none() => "no response",
         None => "response",
     };
-    let (start, took) = (format_latency(attempt.start_ms), format_latency(attempt.duration_ms));
+    let start = format_latency(attempt.start_ms);
+    let took = format_latency(attempt.duration_ms);
     format!("{route}, started at {start}: {result} after {took}")
 }
 

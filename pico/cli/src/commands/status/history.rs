@@ -164,7 +164,8 @@ impl Query {
         page: fn(&mut T) -> &mut Page<I>,
         describe: fn(&T) -> (Table, Vec<String>),
     ) -> io::Result<String> {
-        let (mut items, mut after) = (Vec::new(), String::new());
+        let mut items = Vec::new();
+        let mut after = String::new();
         let mut found = loop {
             let mut found: Envelope<T> =
                 parse_response(&self.fetch_page(session, items.len(), &after)?)?;
@@ -228,8 +229,8 @@ fn unattributed_table(page: &Page<UnattributedEvent>) -> (Table, Vec<String>) {
         .with_optional_columns(&["SUBJECT", "SERVER NAME", "NODE"])
         .with_prose_column();
     for row @ UnattributedEvent { item, .. } in page.items.iter().rev() {
-        let ([node, _, address, _, subject], mut details) =
-            (participant_cells(&item.who), item.message.clone());
+        let [node, _, address, _, subject] = participant_cells(&item.who);
+        let mut details = item.message.clone();
         if item.event == "node_stopped" {
             details = details.replacen("the node", &format!("node {node}"), 1);
         }

@@ -146,12 +146,14 @@ fn build_query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
     {
         return Err(Refusal(format!("--node: expected a node ID, not {node:?}")));
     }
-    let (mut path, mut limit) = (name.to_owned(), Some(limit).filter(|_| name != "gossip"));
+    let mut path = name.to_owned();
+    let mut limit = Some(limit).filter(|_| name != "gossip");
     if let Some(endpoint) = text("endpoint") {
         if endpoint.is_empty() || !endpoint.bytes().all(is_name_byte) {
             return Err(Refusal(format!("expected an endpoint ID, not {endpoint:?}")));
         }
-        (path, limit) = (format!("endpoints/{endpoint}"), None);
+        path = format!("endpoints/{endpoint}");
+        limit = None;
     }
     Ok(Query { path, node, limit, json: matches.get_flag("json") })
 }

@@ -214,7 +214,8 @@ fn format_overview(
 }
 
 fn format_endpoint_list(found: &List, width: TerminalWidth) -> Vec<String> {
-    let (rows, total) = (&found.endpoints, found.total);
+    let rows = &found.endpoints;
+    let total = found.total;
     let mut sections = vec![format_table(rows, width) + if rows.is_empty() { "none" } else { "" }];
     if found.next.is_some() {
         sections.push(format!("showing {} of {total} rows; use --limit or --search", rows.len()));
@@ -245,8 +246,9 @@ fn traffic_entries(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str,
     } else {
         format!("{seconds}s")
     };
-    let (totals, current, open) =
-        (&traffic.totals, format_rate(traffic.current_rate), traffic.open);
+    let totals = &traffic.totals;
+    let current = format_rate(traffic.current_rate);
+    let open = traffic.open;
     let requests =
         format!("{} in the last {window}; now {current}/s, {open} open", totals.requests);
     let mut lines = vec![("requests", requests)];
@@ -264,7 +266,8 @@ fn traffic_entries(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str,
             [totals.p50_ms, totals.p95_ms, totals.p99_ms, traffic.max_ms].map(format_latency);
         lines.push(("latency", format!("p50 {p50}, p95 {p95}, p99 {p99}, max {max}")));
     }
-    let (received, sent) = (format_size(totals.bytes_in), format_size(totals.bytes_out));
+    let received = format_size(totals.bytes_in);
+    let sent = format_size(totals.bytes_out);
     lines.push(("bytes", format!("{received} from clients, {sent} to clients")));
     lines
 }

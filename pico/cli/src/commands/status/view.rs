@@ -95,9 +95,11 @@ pub(super) fn format_endpoint(
     reach: &EndpointAccess,
 ) -> io::Result<String> {
     let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
-    let (mut note, mut lines) = (None, Vec::new());
+    let mut note = None;
+    let mut lines = Vec::new();
     let text = format_paged_table(fetch, None, width, table, |table, found: Endpoint| {
-        let (id, protocol) = (&found.endpoint, found.protocol.as_deref());
+        let id = &found.endpoint;
+        let protocol = found.protocol.as_deref();
         lines = reach.get(id, protocol).map(endpoint_access::detail_lines).unwrap_or_default();
         let state = endpoint_problem(problems, id, protocol);
         note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
@@ -184,7 +186,9 @@ fn format_paged_table<T: DeserializeOwned>(
     mut table: Table,
     mut fill: impl FnMut(&mut Table, T) -> Pagination,
 ) -> io::Result<String> {
-    let (mut left, mut after, mut complete) = (limit, None::<String>, true);
+    let mut left = limit;
+    let mut after = None::<String>;
+    let mut complete = true;
     let mut warnings = BTreeSet::new();
     let Pagination { total, next_cursor: next, .. } = loop {
         let wanted = left.map(|left| left.min(PAGE_ROWS_MAX));
@@ -245,7 +249,8 @@ pub(super) fn format_gossip(fetch: FetchPage<'_>, width: TerminalWidth) -> io::R
         (false, true) => "ready",
         (false, false) => "not ready",
     };
-    let (all, here) = (found.endpoints, found.endpoints_here);
+    let all = found.endpoints;
+    let here = found.endpoints_here;
     let mut lines = vec![
         ("node", found.node),
         ("state", state.into()),

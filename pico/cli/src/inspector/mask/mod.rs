@@ -87,7 +87,8 @@ impl Mask {
 
     /// Masks a query string or a URL-encoded form, without decoding it.
     pub(super) fn mask_form(&mut self, form: &[u8]) -> Vec<u8> {
-        let (mut masked, mut start) = (Vec::with_capacity(form.len()), 0);
+        let mut masked = Vec::with_capacity(form.len());
+        let mut start = 0;
         for pair in form.split(|byte| *byte == b'&') {
             masked.extend((start > 0).then_some(b'&'));
             if self.is_exhausted() {
@@ -110,7 +111,8 @@ impl Mask {
         if self.reveal_secrets {
             return text.to_vec();
         }
-        let (mut masked, mut copied) = (Vec::with_capacity(text.len()), 0);
+        let mut masked = Vec::with_capacity(text.len());
+        let mut copied = 0;
         for found in scan::find_secrets(text) {
             masked.extend_from_slice(&text[copied..found.range.start]);
             if self.is_exhausted() {
@@ -196,8 +198,8 @@ impl Mask {
 
     fn placeholder(&mut self, secret: Secret) -> Vec<u8> {
         self.remaining_placeholders = self.remaining_placeholders.saturating_sub(1);
-        let (quote, next) =
-            (if secret.is_number { "\"" } else { "" }, self.placeholder_numbers.len() + 1);
+        let quote = if secret.is_number { "\"" } else { "" };
+        let next = self.placeholder_numbers.len() + 1;
         let number = self.placeholder_numbers.entry(secret).or_insert(next);
         format!("{quote}{PLACEHOLDER_PREFIX}{number}]{quote}").into_bytes()
     }

@@ -34,7 +34,8 @@ fn is_always_secret(words: &[String]) -> bool {
 /// Splits the end of a name into lowercase words, at other characters than letters and where
 /// camelCase starts a word.
 fn split_words(name: &[u8]) -> Vec<String> {
-    let (mut words, mut previous) = (Vec::<String>::new(), b'_');
+    let mut words = Vec::<String>::new();
+    let mut previous = b'_';
     for &byte in &name[name.len().saturating_sub(NAME_TAIL_BYTES)..] {
         let continues = previous.is_ascii_uppercase()
             || previous.is_ascii_lowercase() && byte.is_ascii_lowercase();

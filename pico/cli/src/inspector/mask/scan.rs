@@ -183,7 +183,8 @@ impl Scanner<'_> {
 
     /// Consumes the rest of a string, and returns the position of its content.
     fn scan_quoted(&mut self, quote: &[u8]) -> Range<usize> {
-        let (start, is_nested) = (self.position, quote.len() > 1);
+        let start = self.position;
+        let is_nested = quote.len() > 1;
         let escape: &[u8] = if is_nested { b"\\\\" } else { b"\\" };
         loop {
             let end = self.position;

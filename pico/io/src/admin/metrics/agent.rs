@@ -18,7 +18,8 @@ struct MetricsCollector(BuildInfo, Status);
 
 impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (Self(build_info, status), mut page) = (self, MetricWriter(encoder));
+        let Self(build_info, status) = self;
+        let mut page = MetricWriter(encoder);
         page.process_info("pico_agent_build", build_info)?;
         page.dropped_datagrams("pico_agent_udp_datagrams_dropped")?;
         let help = "1 if the agent is ready, otherwise 0.";

@@ -40,10 +40,12 @@ pub(super) fn write(
     }
 
     let help = "Latency from the end of the request to the response headers, by endpoint.";
-    let (name, unit) = ("pico_endpoint_latency", Some(&Unit::Seconds));
+    let name = "pico_endpoint_latency";
+    let unit = Some(&Unit::Seconds);
     let mut metric = page.0.encode_descriptor(name, help, unit, MetricType::Histogram)?;
     for (labels, counts) in &all {
-        let (sum, samples) = (counts.latency_sum().as_secs_f64(), counts.latency_samples());
+        let sum = counts.latency_sum().as_secs_f64();
+        let samples = counts.latency_samples();
         let mut family = metric.encode_family(labels)?;
         family.encode_histogram::<NoLabelSet>(sum, samples, &buckets(counts), None)?;
     }

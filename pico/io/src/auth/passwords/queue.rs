@@ -78,7 +78,8 @@ mod tests {
     use pico_core::internal::passwords::{Lookup, add_user, look_up};
 
     fn check(rule: &str, password: &str, deadline: u64) -> PasswordCheck {
-        let (mut users, rule) = (Users::default(), EndpointPattern::parse(rule).unwrap());
+        let mut users = Users::default();
+        let rule = EndpointPattern::parse(rule).unwrap();
         add_user(&mut users, "ann:$apr1$H6uskkkW$LyEjAbLzPSldSIGrphZ///").unwrap();
         let Lookup::NeedsHashCheck(mut check) =
             look_up(&users, format!("ann:{password}").as_bytes(), &rule)

@@ -118,7 +118,8 @@ fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
 
 #[test]
 fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
-    let (expired, none) = (token(&json!({"exp": 5})), Index::default());
+    let expired = token(&json!({"exp": 5}));
+    let none = Index::default();
     let kept = policy(&rule("a", &key_set(), ""));
     assert_eq!(kept.verify(&expired, AGAIN, &none).unwrap().grant.leeway, Duration::ZERO);
     assert!(policy("[]").verify(&expired, AGAIN, &none).is_err());

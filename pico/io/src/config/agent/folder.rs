@@ -138,7 +138,8 @@ fn absolute(path: &Path) -> Option<PathBuf> {
     if path.is_absolute() {
         return Some(path.into());
     }
-    let (mut base, mut rest) = (START.clone()?, path.components().peekable());
+    let mut base = START.clone()?;
+    let mut rest = path.components().peekable();
     // The working directory has no symbolic links, so `..` is its lexical parent.
     while rest.next_if_eq(&Component::ParentDir).is_some() {
         base.pop();

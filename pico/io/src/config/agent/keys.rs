@@ -107,7 +107,8 @@ const SERVER: &[Key<Agent>] = &[
         .help("Timeout for connecting to one server address and, separately, for the handshake")
         .set(|a, text| {
             let found = parse_positive_duration(text)?;
-            (a.limits.dial_timeout, a.limits.handshake_timeout) = (found, found);
+            a.limits.dial_timeout = found;
+            a.limits.handshake_timeout = found;
             Ok(())
         }),
     Key::proxy_url(proxy::CONFIG_KEY, |a, text| {

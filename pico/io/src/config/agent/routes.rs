@@ -193,7 +193,8 @@ impl Agent {
             self.listeners[index].routes.iter().map(|route| &route.options.prefix).collect()
         });
         let describe = |key: &str| {
-            let (item, other) = (&items[second], items[first].position);
+            let item = &items[second];
+            let other = items[first].position;
             format!(
                 "{}: this listener has the same endpoint as the one at {other} but different \
                  {key}, and each request goes to either of them at random",

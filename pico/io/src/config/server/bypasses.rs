@@ -53,7 +53,8 @@ impl Server {
     }
 
     fn agent_ca_bypass_warning(&self) -> Option<String> {
-        let (proxy, upstream) = (&self.tls.proxy, &self.tls.upstream);
+        let proxy = &self.tls.proxy;
+        let upstream = &self.tls.upstream;
         let is_same_ca = upstream.client_ca == proxy.client_ca;
         let is_same_crl = upstream.crl.is_none() || upstream.crl == proxy.crl;
         let key = if is_same_ca { "crl" } else { "client-ca" };

@@ -33,11 +33,14 @@ pub(super) fn append_ports(ports: &mut Vec<FixedPort>, text: &str) -> Result<(),
 impl FixedPort {
     /// Parses `bind-addr=:5432,endpoint=db`. A mapping in a file arrives in this form too.
     fn parse(text: &str) -> Result<Self, String> {
-        let (mut bind_addr, mut id, mut proxy_protocol) = (None, None, None);
+        let mut bind_addr = None;
+        let mut id = None;
+        let mut proxy_protocol = None;
         for pair in text.split(',') {
             let wrong = || format!("expected bind-addr=:5432,endpoint=db, not {text:?}");
             let (key, value) = pair.split_once('=').ok_or_else(wrong)?;
-            let (key, value) = (key.trim(), value.trim());
+            let key = key.trim();
+            let value = value.trim();
             let is_repeated = match key {
                 "bind-addr" => {
                     parse_listen_address(value).map(|address| bind_addr.replace(address).is_some())
@@ -154,7 +157,8 @@ mod tests {
     use super::*;
 
     fn load(text: &str) -> Result<Vec<FixedPort>, String> {
-        let (mut server, mut errors) = (Server::default(), ConfigErrors::default());
+        let mut server = Server::default();
+        let mut errors = ConfigErrors::default();
         append_ports(&mut server.fixed_ports, text)?;
         server.validate(crate::config::layers::BrokenLists::Fail, &mut errors);
         errors.finish().map(|()| server.fixed_ports).map_err(|refusal| refusal.0)

@@ -161,7 +161,8 @@ impl RawSettings {
         if tls.root_cas.is_some() {
             errors.ok_or_record_all("login.tls.", ReloadedConfig::open(&tls));
         }
-        let (issuer, secret_file) = (errors.ok_or_record(issuer), errors.ok_or_record(secret_file));
+        let issuer = errors.ok_or_record(issuer);
+        let secret_file = errors.ok_or_record(secret_file);
         Some(Provider {
             issuer: issuer?,
             protocol,

@@ -367,7 +367,8 @@ impl Direction {
                 let (now, later) = bytes.split_at(bytes.len().min(READ_MAX - chunk.len()));
                 chunk.extend_from_slice(now);
                 self.chunks.push_back(chunk);
-                (bytes, left) = (later, left - now.len());
+                bytes = later;
+                left -= now.len();
             }
         }
         self.len += count;
@@ -383,7 +384,9 @@ impl Direction {
 
     /// Ends the reader's side and discards the unread bytes. Returns the writer to wake.
     fn close_reader(&mut self) -> Option<Waker> {
-        (self.is_reader_closed, self.len, self.chunks) = (true, 0, VecDeque::new());
+        self.is_reader_closed = true;
+        self.len = 0;
+        self.chunks = VecDeque::new();
         self.write_waker.take()
     }
 }

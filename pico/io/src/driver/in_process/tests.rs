@@ -89,7 +89,8 @@ fn closed_connection_counts_as_refused_only_if_the_request_is_unread() {
 fn a_dial_completes_when_it_is_accepted_and_fails_when_the_listener_is_dropped() {
     let (dialer, listener) = service_pair();
     drop(dialer.dial(PEER));
-    let (first, second) = (dialer.dial(PEER), dialer.dial(PEER));
+    let first = dialer.dial(PEER);
+    let second = dialer.dial(PEER);
     assert!(now(|cx| first.poll_connect(cx)).is_pending());
     assert_eq!(listener.accept_blocking().unwrap().peer_addr(), PEER);
     assert!(matches!(now(|cx| first.poll_connect(cx)), Poll::Ready(Ok(()))));

@@ -45,8 +45,8 @@ pub(super) struct Occupancy {
 
 impl<P: Platform> Listeners<P> {
     pub(super) fn new(acceptors: Vec<Acceptor<P>>, balancer: Option<BalancerHandle>) -> Self {
-        let (acceptors, error_throttle) =
-            (acceptors.into_iter().map(Some).collect(), Throttle::default());
+        let acceptors = acceptors.into_iter().map(Some).collect();
+        let error_throttle = Throttle::default();
         Self {
             acceptors,
             balancer,

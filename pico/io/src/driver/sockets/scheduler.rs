@@ -104,7 +104,8 @@ impl<L> Scheduler<L> {
     pub fn begin_turn(&mut self) {
         self.turn += 1;
         self.paused_reads.clear();
-        (self.burst_bytes, self.handshake_steps) = (0, 0);
+        self.burst_bytes = 0;
+        self.handshake_steps = 0;
     }
 
     /// Ends a turn, and returns whether the next turn has work without a wakeup.
@@ -235,7 +236,8 @@ fn read_batch<H: Host>(io: &mut impl Io<H>, host: &H) {
 fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<usize>, Stop> {
     let &mut Scheduler { turn, handshake_steps, .. } = io.scheduler();
     let (channel, slot) = io.connection(conn).ok_or(Stop::Pending)?;
-    let (was_open, before) = (channel.is_open(), slot.usage.bytes_read_in(turn));
+    let was_open = channel.is_open();
+    let before = slot.usage.bytes_read_in(turn);
     let is_handshaking = !was_open && channel.is_tls();
     // TLS handshakes that have already started get a larger budget per turn than new ones.
     // Otherwise, when many clients connect at once, all handshakes would advance slowly and time
@@ -252,7 +254,8 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
     // Schedule a write if the connection has just opened, to send the output buffered so far, or if
     // the transport has unsent bytes of its own.
     let write = opened || !channel.is_flushed();
-    let (paused, origin) = (channel.is_paused(), channel.origin());
+    let paused = channel.is_paused();
+    let origin = channel.origin();
     let notice = if opened { channel.take_notice(conn) } else { None };
     let input = found.map(|event| channel.input(conn, event));
 

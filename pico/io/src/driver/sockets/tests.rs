@@ -199,7 +199,8 @@ impl Node {
                 Acceptor::open(Token::Accept(index), *port, bound.try_clone().unwrap(), &ready)
                     .unwrap()
             });
-            let (acceptors, log_sink) = (acceptors.collect(), Arc::new(drop));
+            let acceptors = acceptors.collect();
+            let log_sink = Arc::new(drop);
             let sockets = Sockets::new(
                 ready,
                 mailboxes.clone(),

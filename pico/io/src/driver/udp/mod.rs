@@ -36,7 +36,8 @@ pub(crate) struct Udp<P: Platform> {
 
 impl<P: Platform> Udp<P> {
     pub(super) fn new(ready: &Arc<ReadyQueue>) -> Self {
-        let (ports, drops) = (Ports::new(ready), DropCounts::default());
+        let ports = Ports::new(ready);
+        let drops = DropCounts::default();
         Self {
             now: Instant::ZERO,
             ports,

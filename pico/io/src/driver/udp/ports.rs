@@ -115,10 +115,8 @@ impl<P: Platform> Udp<P> {
         else {
             return (changes, Stop::Pending);
         };
-        let (space, mut metas) = (
-            batch_buffer(&mut self.buffer, RECEIVE_BATCH_SIZE),
-            [RecvMeta::default(); RECEIVE_BATCH_SIZE],
-        );
+        let space = batch_buffer(&mut self.buffer, RECEIVE_BATCH_SIZE);
+        let mut metas = [RecvMeta::default(); RECEIVE_BATCH_SIZE];
         for _ in 0..DATAGRAMS_PER_TURN / RECEIVE_BATCH_SIZE {
             let mut slots = space.chunks_mut(DATAGRAM_BYTES);
             let mut slots = [(); RECEIVE_BATCH_SIZE]
@@ -175,7 +173,8 @@ impl<P: Platform> Port<P> {
         let local = key.local_ip.unwrap_or(self.address.ip()).to_canonical();
         let mut info = ConnectionInfo::default();
         info.local = Some((local, self.address.port()).into());
-        (info.endpoint, info.is_udp) = (Some(self.endpoint.clone()), true);
+        info.endpoint = Some(self.endpoint.clone());
+        info.is_udp = true;
         info
     }
 

@@ -57,7 +57,8 @@ impl<P: Platform> ServiceSocket<P> {
         {
             self.check_for_error(udp, waker);
         }
-        let (space, cx) = (batch_buffer(&mut udp.buffer, 1), &mut Context::from_waker(waker));
+        let space = batch_buffer(&mut udp.buffer, 1);
+        let cx = &mut Context::from_waker(waker);
         for _ in 0..DATAGRAMS_PER_TURN {
             match self.socket.poll_read_with(cx, &mut |socket| (&*socket).read(space)) {
                 Poll::Pending => return,

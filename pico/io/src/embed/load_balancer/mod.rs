@@ -63,7 +63,8 @@ impl Balancer {
     /// Creates a load balancer for `backends`, each of which is unused until it passes a readiness
     /// probe. `retires_late` is the deregistration delay.
     pub fn new(now: Instant, backends: Vec<Backend>, retires_late: Duration) -> Self {
-        let (nodes, io) = (Vec::new(), Io::default());
+        let nodes = Vec::new();
+        let io = Io::default();
         let mut balancer =
             Self { nodes, deregistration_delay: retires_late, next_index: 0, directory: None, io };
         let now = balancer.io.clock.advance(now);

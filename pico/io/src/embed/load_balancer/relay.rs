@@ -57,7 +57,8 @@ impl Balancer {
         else {
             return;
         };
-        let (port, mut tried) = (*port, tried.clone());
+        let port = *port;
+        let mut tried = tried.clone();
         let chosen = self.choose_node(&tried).and_then(|at| {
             let Backend { proxy, upstream, admin } = self.nodes.get(at)?.backend;
             match port {
@@ -112,7 +113,8 @@ impl Balancer {
                 // the rest.
                 answer.extend_from_slice(bytes);
                 if answer.contains(&b'\n') {
-                    let (node, ready) = (*node, answer.starts_with(READY_RESPONSE_PREFIX));
+                    let node = *node;
+                    let ready = answer.starts_with(READY_RESPONSE_PREFIX);
                     end.own = Kind::Probe { node, response: None };
                     self.set_ready(node, ready);
                 }

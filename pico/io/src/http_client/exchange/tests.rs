@@ -15,8 +15,13 @@ struct Scene {
 
 impl Scene {
     fn new(addresses: &[&str], has_proxy: bool) -> Self {
-        let (io, limits, pending) = Default::default();
-        let client = Client { io, limits, transport: Transport::Profile(0), has_proxy, pending };
+        let client = Client {
+            io: Io::default(),
+            limits: Arc::default(),
+            transport: Transport::Profile(0),
+            has_proxy,
+            pending: BTreeMap::new(),
+        };
         let (sender, events) = channel();
         let mut scene = Self { client, now: Instant::ZERO, events };
         let addresses: Vec<_> = addresses.iter().map(|text| text.parse().unwrap()).collect();

@@ -65,7 +65,8 @@ impl Client {
     ) -> Self {
         let settings = server.acme.clone().expect("only a node with ACME settings has a plan");
         let mut options = Options::new(settings.directory.clone(), server.node.node_id.clone());
-        (options.email, options.profile) = (settings.email.clone(), settings.profile.clone());
+        options.email.clone_from(&settings.email);
+        options.profile.clone_from(&settings.profile);
         let external = settings.external_account.clone();
         options.external_account =
             external.map(|(key_id, key)| ExternalAccount { key_id, hmac_key: key.0 });
@@ -172,7 +173,8 @@ impl Client {
     fn install_certificates(&mut self) {
         let mut before = mem::take(&mut self.installed);
         for certificate in self.machine.manager().certificates() {
-            let (name, chain) = (&certificate.name, &certificate.chain);
+            let name = &certificate.name;
+            let chain = &certificate.chain;
             let mut current = before.remove(name);
             if current.as_ref().is_none_or(|(known, _)| known != chain) {
                 match ManagedCertificate::new(chain, &certificate.key) {

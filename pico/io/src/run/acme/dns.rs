@@ -52,7 +52,8 @@ impl DnsServer {
         let Some(mut scanner) = port.scanner else {
             return Ok(Self { listeners, scan_thread: None });
         };
-        let (shared, (stop, stopped)) = (Arc::clone(&listeners), channel());
+        let shared = Arc::clone(&listeners);
+        let (stop, stopped) = channel();
         let thread = spawn("pico-dns-scan", move || {
             while stopped.recv_timeout(SCAN_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 lock(&shared).update::<P>(&mut scanner);
@@ -62,7 +63,8 @@ impl DnsServer {
     }
 
     pub(super) fn set_zones(&self, zones: Zones) {
-        let (mut listeners, zones) = (lock(&self.listeners), Arc::new(zones));
+        let mut listeners = lock(&self.listeners);
+        let zones = Arc::new(zones);
         lock(&listeners.udp).handle(listeners.clock.now(), Input::Letter(Arc::clone(&zones)));
         for listener in &listeners.all {
             listener.mailboxes.send(Address::Node, Arc::clone(&zones));
@@ -94,15 +96,17 @@ impl Listeners {
     }
 
     fn add<P: Platform>(&mut self, (listener, datagrams): Sockets) -> io::Result<()> {
-        let (ip, clock, responder) =
-            (listener.local_addr()?.ip(), self.clock, Arc::clone(&self.udp));
+        let ip = listener.local_addr()?.ip();
+        let clock = self.clock;
+        let responder = Arc::clone(&self.udp);
         let udp = UdpServer::start("pico-dns-udp", datagrams, move |from, query| {
             let bytes = (query.len() <= DATAGRAM_MAX).then(|| query.into())?;
             let mut responder = lock(&responder);
             responder.handle(clock.now(), Input::Datagram { from, bytes });
             if let Action::Datagram { bytes, .. } = responder.poll()? { Some(bytes) } else { None }
         })?;
-        let (mailboxes, mut tcp) = (Mailboxes::new(0), Threads::default());
+        let mailboxes = Mailboxes::new(0);
+        let mut tcp = Threads::default();
         mailboxes.send(Address::Node, Arc::clone(&self.zones));
         // The driver has one listener, so the kind of port does not matter.
         let ports = vec![(Port::Proxy, listener)];

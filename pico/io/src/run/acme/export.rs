@@ -51,7 +51,8 @@ impl Export {
 /// Replaces a file atomically. An unchanged file is left alone, because a change reloads the web
 /// server.
 fn write(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    let (file, new) = (directory.join(name), directory.join(".new"));
+    let file = directory.join(name);
+    let new = directory.join(".new");
     if fs::read(&file).is_ok_and(|old| old == text.as_bytes()) {
         return Ok(());
     }

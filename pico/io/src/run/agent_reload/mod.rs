@@ -164,7 +164,8 @@ impl Reloader {
 
 impl TokenSource {
     fn watch(agent: &Agent, mailboxes: &Mailboxes<Message>) -> io::Result<Self> {
-        let (token, file) = (agent.settings.token.clone(), agent.token_file.clone());
+        let token = agent.settings.token.clone();
+        let file = agent.token_file.clone();
         let login = agent.saved_login.clone();
         Ok(Self { token, file, login, _watcher: token_file::watch(agent, mailboxes.clone())? })
     }
@@ -185,7 +186,8 @@ fn listener_entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
             && let Some((file, _)) =
                 agent.users.iter().find(|(_, loaded)| is_same_list(loaded, users))
         {
-            (*users, users_file) = (Users::default(), Some(file.clone()));
+            *users = Users::default();
+            users_file = Some(file.clone());
         }
         Entry { options, users_file }
     };

@@ -100,7 +100,8 @@ fn match_listeners<K: Ord>(
     for running in old {
         by_key.entry(key(&running.1)).or_default().push_back(running);
     }
-    let (mut pairs, mut unpaired) = (Vec::new(), Vec::new());
+    let mut pairs = Vec::new();
+    let mut unpaired = Vec::new();
     for entry in new {
         match by_key.get_mut(&key(&entry)).and_then(VecDeque::pop_front) {
             Some(running) => pairs.push((running, entry)),

@@ -139,7 +139,8 @@ impl Channel {
         let preface = (!prefaces.is_empty()).then(|| Box::new(Stage::new(prefaces, peer)));
         let is_announced =
             matches!(origin, Origin::Accepted(..)) && preface.is_none() && transport.is_open();
-        let (read_state, write_shutdown) = (ReadState::Active, WriteShutdown::NotRequested);
+        let read_state = ReadState::Active;
+        let write_shutdown = WriteShutdown::NotRequested;
         let read_ahead = BytesMut::new();
         let proxy =
             if let Transport::Connect(connect) = &transport { connect.proxy_tls() } else { None };
@@ -191,7 +192,8 @@ impl Channel {
     /// Records the facts that the prefaces found, and passes the remaining bytes to the transport.
     fn end_preface(&mut self, rest: BytesMut) {
         if let (Some(stage), Origin::Accepted(_, peer)) = (self.preface.take(), &mut self.origin) {
-            let (mut info, direct) = (stage.metadata.info, mem::replace(peer, stage.metadata.peer));
+            let mut info = stage.metadata.info;
+            let direct = mem::replace(peer, stage.metadata.peer);
             info.proxy = (direct != *peer).then_some(direct);
             self.info = (info != ConnectionInfo::default()).then(|| Box::new(info));
         }
@@ -201,7 +203,10 @@ impl Channel {
                 self.has_read = true;
                 session.received(rest);
             }
-            None => (self.read_ahead, self.is_announced) = (rest, true),
+            None => {
+                self.read_ahead = rest;
+                self.is_announced = true;
+            }
         }
     }
 
@@ -284,8 +289,8 @@ impl Channel {
                     }
                 }
                 Err(_) if self.is_tls() && !self.is_announced => {
-                    (self.read_state, self.write_shutdown) =
-                        (ReadState::Discard, WriteShutdown::Requested);
+                    self.read_state = ReadState::Discard;
+                    self.write_shutdown = WriteShutdown::Requested;
                     let _ = self.flush(socket).and_then(|()| self.end(socket));
                 }
                 Err(why) => {
@@ -334,7 +339,8 @@ impl Channel {
             return socket.write(outbox).inspect_err(|stop| self.write_error = stop.fault());
         };
         self.encrypted_bytes = session.seal(outbox);
-        let (records, broken) = (session.outbox().len(), is_tls && session.cut().is_some());
+        let records = session.outbox().len();
+        let broken = is_tls && session.cut().is_some();
         let flushed = self.flush(socket);
         // Mark the plaintext that was just encrypted as committed, meaning that it may reach the
         // peer. The exception is a broken socket that accepted none of the encrypted records. With

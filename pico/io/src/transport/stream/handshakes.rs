@@ -158,8 +158,8 @@ mod tests {
 
     #[test]
     fn oldest_noise_handshake_is_dropped_on_timeout_or_overflow() {
-        let (mut handshakes, mut ids) =
-            (PendingHandshakes::default(), ConnIds::new(Side::Accepted));
+        let mut handshakes = PendingHandshakes::default();
+        let mut ids = ConnIds::new(Side::Accepted);
         let all: Vec<ConnId> = (0..=NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
         let now = Instant::ZERO;
         handshakes.begin(now, all[0]);
@@ -188,7 +188,8 @@ mod tests {
         let mut handshakes = PendingHandshakes::default();
         let mut ids = ConnIds::new(Side::Accepted);
         let all: Vec<ConnId> = (0..2 * NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
-        let (now, due) = (Instant::ZERO, Instant::ZERO + TLS_TIMEOUT);
+        let now = Instant::ZERO;
+        let due = Instant::ZERO + TLS_TIMEOUT;
         for conn in &all {
             handshakes.begin_tls(now, Port::Proxy, *conn);
         }

@@ -23,7 +23,8 @@ impl InputBuffer {
     /// Adds bytes received from the socket.
     pub(super) fn push(&mut self, bytes: BytesMut) {
         if self.bytes.is_empty() {
-            (self.bytes, self.copied) = (bytes, false);
+            self.bytes = bytes;
+            self.copied = false;
         } else if self.queued.is_empty() {
             self.queued = bytes;
         } else {
@@ -45,7 +46,8 @@ impl InputBuffer {
             return false;
         }
         if self.bytes.is_empty() {
-            (self.bytes, self.copied) = (mem::take(&mut self.queued), false);
+            self.bytes = mem::take(&mut self.queued);
+            self.copied = false;
             return true;
         }
         let missing = length(&self.bytes).checked_sub(self.bytes.len()).filter(|more| *more > 0);

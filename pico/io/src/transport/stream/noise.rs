@@ -247,7 +247,9 @@ impl fmt::Debug for Noise {
 
 impl Established {
     const fn new(keys: TransportState, is_peer_live: bool) -> Self {
-        let (records_encrypted, records_decrypted, decrypted) = (0, 0, None);
+        let records_encrypted = 0;
+        let records_decrypted = 0;
+        let decrypted = None;
         Self {
             keys,
             records_encrypted,

@@ -214,7 +214,8 @@ impl Tls {
     /// plaintext bytes consumed.
     fn process_records(&mut self, output: Output<'_>) -> usize {
         // Merge the plaintext of all records into one event, as a read without TLS would.
-        let (mut bytes, mut end) = (BytesMut::new(), false);
+        let mut bytes = BytesMut::new();
+        let mut end = false;
         let sealed = loop {
             if self.is_plain_http() {
                 self.reject_plain_http();
@@ -231,7 +232,8 @@ impl Tls {
             }
             let step = self.step(output, &mut bytes);
             if self.stage == Stage::Handshake && !self.common_state().is_handshaking() {
-                (self.stage, self.server_name) = (Stage::Open, ParseResult::NoServerName);
+                self.stage = Stage::Open;
+                self.server_name = ParseResult::NoServerName;
                 self.records_left = self.records_max() / 2;
                 let certificate = self.client_certificate();
                 self.events.extend([Event::Open, Event::Negotiated(certificate)]);
@@ -320,7 +322,8 @@ impl Tls {
 
     /// Runs one step of the rustls state machine, appending any decrypted data to `bytes`.
     fn step(&mut self, output: Output<'_>, bytes: &mut BytesMut) -> Result<Step, Error> {
-        let (records, outbox) = (&mut self.input.bytes, &mut self.outbox);
+        let records = &mut self.input.bytes;
+        let outbox = &mut self.outbox;
         let most = records.len();
         let read = |record: &[u8]| {
             // Allocate once for the plaintext of all buffered records.

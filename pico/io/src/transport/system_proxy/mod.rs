@@ -64,7 +64,9 @@ impl SystemProxy {
 
     /// Parses the output of `scutil --proxy` on macOS.
     pub fn from_scutil(text: &str) -> Option<Self> {
-        let (mut path, mut values, mut exceptions) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let mut path = Vec::new();
+        let mut values = BTreeMap::new();
+        let mut exceptions = Vec::new();
         // The first line opens the outer dictionary. Nested ones are for single interfaces.
         for line in text.lines().skip(1).map(str::trim) {
             match (line.split_once(" : "), &path[..]) {
@@ -78,7 +80,8 @@ impl SystemProxy {
         let is_set = |key| values.get(key) == Some(&"1");
         exceptions
             .extend(is_set("ExcludeSimpleHostnames").then(|| DOTLESS_HOSTS_EXCEPTION.to_owned()));
-        let (host, port) = (values.get("HTTPSProxy")?, values.get("HTTPSPort")?.parse().ok()?);
+        let host = values.get("HTTPSProxy")?;
+        let port = values.get("HTTPSPort")?.parse().ok()?;
         is_set("HTTPSEnable").then(|| Self { address: format_host_port(host, port), exceptions })
     }
 

@@ -124,7 +124,9 @@ impl ReloadedConfig {
         let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned();
         let files =
             files.chain(if tls.insecure { Vec::new() } else { system_ca_paths() }).collect();
-        let (own, name, is_supplied) = (tls.clone(), alias.clone(), !supplied.is_empty());
+        let own = tls.clone();
+        let name = alias.clone();
+        let is_supplied = !supplied.is_empty();
         let config = Reloadable::open(files, move || own.load(name.clone(), &supplied))?;
         Ok(Self::new(tls.clone(), alias, is_supplied, config))
     }
@@ -178,8 +180,9 @@ impl ClientTls {
             let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::parse(bytes));
             pem.map_err(|why| wrong.push(file_error(key, file, why))).ok()
         };
-        let (roots, cert, key) =
-            (take(ROOT_CAS, &self.root_cas), take("cert", &self.cert), take("key", &self.key));
+        let roots = take(ROOT_CAS, &self.root_cas);
+        let cert = take("cert", &self.cert);
+        let key = take("key", &self.key);
         if !wrong.is_empty() {
             return Err(wrong);
         }

@@ -147,7 +147,8 @@ mod tests {
     struct Holder(CertificateDer<'static>, Issuer<'static, KeyPair>);
 
     fn issue(name: &str, serial: u64, by: Option<&Holder>) -> Holder {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.serial_number = Some(serial.into());
         params.use_authority_key_identifier_extension = true;
@@ -182,7 +183,8 @@ mod tests {
 
     fn accepts(cas: &[&Holder], lists: &[&Vec<u8>], chain: &[&Holder]) -> bool {
         let ders = |all: &[&Holder]| all.iter().map(|holder| holder.0.clone()).collect::<Vec<_>>();
-        let (mut roots, mut crls) = (RootCertStore::empty(), Crls::default());
+        let mut roots = RootCertStore::empty();
+        let mut crls = Crls::default();
         roots.add_parsable_certificates(ders(cas));
         for list in lists {
             crls.add(list, &roots.roots).unwrap();
@@ -195,9 +197,11 @@ mod tests {
     #[test]
     fn every_crl_of_an_issuer_applies_in_any_order() {
         let ca = issue("ca", 2, None);
-        let (stays, left) = (issue("client", 1, Some(&ca)), issue("client", 2, Some(&ca)));
+        let stays = issue("client", 1, Some(&ca));
+        let left = issue("client", 2, Some(&ca));
         for (one, other) in [(None, None), (Some("http://a/"), Some("http://b/"))] {
-            let (old, new) = (list(&ca, &[], one), list(&ca, &[2], other));
+            let old = list(&ca, &[], one);
+            let new = list(&ca, &[2], other);
             for lists in [[&old, &new], [&new, &old]] {
                 assert!(accepts(&[&ca], &lists, &[&stays]) && !accepts(&[&ca], &lists, &[&left]));
             }
@@ -206,8 +210,10 @@ mod tests {
 
     #[test]
     fn cas_with_the_same_name_keep_separate_crls() {
-        let (one, other) = (issue("ca", 9, None), issue("ca", 9, None));
-        let (first, second) = (issue("client", 1, Some(&one)), issue("client", 1, Some(&other)));
+        let one = issue("ca", 9, None);
+        let other = issue("ca", 9, None);
+        let first = issue("client", 1, Some(&one));
+        let second = issue("client", 1, Some(&other));
         let lists = [&list(&one, &[1], None), &list(&other, &[], None)];
         assert!(!accepts(&[&other, &one], &lists, &[&first]));
         assert!(accepts(&[&one, &other], &lists, &[&second]));
@@ -217,8 +223,10 @@ mod tests {
     #[test]
     fn client_is_rejected_if_it_or_its_intermediate_ca_is_revoked() {
         let root = issue("root", 9, None);
-        let (one, other) = (issue("ca", 1, Some(&root)), issue("ca", 2, Some(&root)));
-        let (first, second) = (issue("client", 1, Some(&one)), issue("client", 1, Some(&other)));
+        let one = issue("ca", 1, Some(&root));
+        let other = issue("ca", 2, Some(&root));
+        let first = issue("client", 1, Some(&one));
+        let second = issue("client", 1, Some(&other));
         for list in [list(&one, &[1], None), list(&root, &[1], None)] {
             for cas in [&[&root][..], &[&root, &one, &other]] {
                 assert!(!accepts(cas, &[&list], &[&first, &one]));

@@ -74,7 +74,8 @@ impl Crls {
     }
 
     fn crls_listing<'a>(&'a self, certificate: &'a Cert<'_>) -> impl Iterator<Item = &'a Crl> {
-        let (named, serial) = (self.0.get(certificate.issuer()), certificate.serial());
+        let named = self.0.get(certificate.issuer());
+        let serial = certificate.serial();
         let named = named.into_iter().flatten();
         named.filter(move |list| !matches!(list.entries.find_serial(serial), Ok(None)))
     }

@@ -109,7 +109,8 @@ impl Files {
         &self,
         managed: Managed,
     ) -> Result<Reloadable<Arc<LoadedConfig>>, Vec<String>> {
-        let (files, all) = (self.clone(), self.all().map(|(_, file)| file.clone()));
+        let files = self.clone();
+        let all = self.all().map(|(_, file)| file.clone());
         Reloadable::open(all.collect(), move || files.load(managed.clone()).map(Arc::new))
     }
 
@@ -137,8 +138,11 @@ impl Files {
         managed: Managed,
     ) -> Result<LoadedConfig, Vec<String>> {
         let provider = provider();
-        let (mut chains, mut keys) = (Vec::new(), Vec::new());
-        let (mut cas, mut roots, mut crls) = (Vec::new(), RootCertStore::empty(), Crls::default());
+        let mut chains = Vec::new();
+        let mut keys = Vec::new();
+        let mut cas = Vec::new();
+        let mut roots = RootCertStore::empty();
+        let mut crls = Crls::default();
         let mut wrong = Vec::new();
         for (name, file, pem) in pems {
             let mut take = |result: Result<(), String>| {
@@ -178,7 +182,8 @@ impl Files {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        let (mut pairs, mut files) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        let mut files = Vec::new();
         for (file, chain) in chains {
             match CertifiedPair::new(&chain, &keys) {
                 Ok(pair) => {

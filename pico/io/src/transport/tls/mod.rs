@@ -87,7 +87,8 @@ impl TlsPort {
         if !files.enabled(managed.is_some()).map_err(|why| vec![why.to_owned()])? {
             return Ok(None);
         }
-        let (accept_plain, loaded) = (files.accept_plain, files.open(managed.clone())?);
+        let accept_plain = files.accept_plain;
+        let loaded = files.open(managed.clone())?;
         Ok(Some(Arc::new(Self { name, port, accept_plain, loaded, managed })))
     }
 

@@ -268,7 +268,8 @@ mod tests {
 
     #[test]
     fn crls_are_pem_or_der_but_not_both() {
-        let (pem, der) = (CERT.replace("CERTIFICATE", "X509 CRL").into_bytes(), [0x30, 0x81, 6]);
+        let pem = CERT.replace("CERTIFICATE", "X509 CRL").into_bytes();
+        let der = [0x30, 0x81, 6];
         let count = |bytes: &[u8]| Pem::parse_crls(bytes).map(|pem| pem.crls.len());
         assert_eq!((count(&pem.repeat(2)), count(&der)), (Ok(2), Ok(1)));
         assert!(count(&[&pem[..], &der].concat()).unwrap_err().contains("mixes"));

@@ -22,7 +22,8 @@ struct Ca(CertificateDer<'static>, Issuer<'static, KeyPair>);
 
 impl Ca {
     fn new() -> Self {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.distinguished_name.push(DnType::CommonName, "ca");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(params.self_signed(&key).unwrap().der().clone(), Issuer::new(params, key))
@@ -158,7 +159,8 @@ fn a_rejected_certificate_is_explained() {
 
 #[test]
 fn both_sides_explain_a_cipher_mismatch() {
-    let (ca, mut rsa_only) = (Ca::new(), (*provider()).clone());
+    let ca = Ca::new();
+    let mut rsa_only = (*provider()).clone();
     rsa_only.cipher_suites.retain(|suite| format!("{suite:?}").contains("ECDHE_RSA"));
     let whys = handshake((ca.verifier(), rsa_only.into()), ca.issue(|_| {}), &TLS12).unwrap_err();
     assert!(whys.iter().all(|why| why.contains("cipher suite") && why.contains("GCM")), "{whys:?}");
@@ -174,9 +176,10 @@ fn a_version_1_certificate_can_be_presented_by_a_client_but_not_served() {
 
 #[test]
 fn a_rejected_crl_is_explained() {
-    let (version, name) = (vec![2, 1, 1], sequence(&[]));
-    let (algorithm, time) =
-        (sequence(&[alg_id::ED25519.to_vec()]), b"\x17\x0d200101000000Z".to_vec());
+    let version = vec![2, 1, 1];
+    let name = sequence(&[]);
+    let algorithm = sequence(&[alg_id::ED25519.to_vec()]);
+    let time = b"\x17\x0d200101000000Z".to_vec();
     let fields = [version, algorithm.clone(), name, time.clone(), time];
     for (fields, cause) in
         [(&fields[1..], "version 1"), (&fields[..4], "nextUpdate"), (&fields[..], "CRL number")]

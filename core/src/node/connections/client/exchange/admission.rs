@@ -123,7 +123,8 @@ impl Exchange {
             login_route,
             local_response,
         } = candidate;
-        let (admission, is_tcp) = (&client.admission, matches!(kind, CallKind::Tcp(_)));
+        let admission = &client.admission;
+        let is_tcp = matches!(kind, CallKind::Tcp(_));
         // The socket that an attempt replaces may still count. `RESERVE` bounds the excess.
         if !matches!(kind, CallKind::Tcp(request) if resume::is_resume_attempt(request)) {
             admission.check_connection_limits()?;
@@ -183,8 +184,8 @@ impl Exchange {
         endpoint: &EndpointId,
         head: &mut RequestHead,
     ) -> Result<(), Interruption> {
-        let (admission, known) =
-            (&client.admission, self.cached_token.as_ref().map(|cached| cached.token()));
+        let admission = &client.admission;
+        let known = self.cached_token.as_ref().map(|cached| cached.token());
         let credentials = if let Some(method) = self.request.connect_method {
             admission.tcp_credentials(rule, endpoint, head, known, method)?
         } else {

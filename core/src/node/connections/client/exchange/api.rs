@@ -48,7 +48,8 @@ impl Exchange {
         client: &mut Client,
         request: &Request,
     ) -> ConnectionReuse {
-        let (head, record) = (&request.head, client.new_request_record(&request.head));
+        let head = &request.head;
+        let record = client.new_request_record(&request.head);
         self.open_call(client, request.end, request.upgrade, record);
         self.record_route(None, head.target());
         if let Some(call) = &mut self.request.call {

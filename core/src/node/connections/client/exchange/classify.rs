@@ -69,12 +69,11 @@ impl Exchange {
     /// Starts the admission of a request for an endpoint.
     fn begin_call(&mut self, client: &mut Client, request: Request) -> ConnectionReuse {
         let Request { mut head, version, end, upgrade } = request;
-        let (mut record, admission) = (client.new_request_record(&head), &client.admission);
+        let mut record = client.new_request_record(&head);
+        let admission = &client.admission;
         self.request.grpc = self.http2 && http2::is_grpc(&head.fields);
-        (self.request.vary, self.request.error_page) = (
-            Vary::from_request(&head, &admission.config),
-            ErrorPageState::from_request(&head.fields),
-        );
+        self.request.vary = Vary::from_request(&head, &admission.config);
+        self.request.error_page = ErrorPageState::from_request(&head.fields);
         let endpoint = admission.requested_endpoint(&head);
         if client.config.log_requests {
             record.endpoint =
@@ -148,7 +147,8 @@ impl Exchange {
             forward::generate_request_id(client.next_request_id_salt()),
             method,
         );
-        (record.path, record.client) = (path, Some(client.peer.ip().to_canonical()));
+        record.path = path;
+        record.client = Some(client.peer.ip().to_canonical());
         self.open_call(client, true, false, record);
         self.abort(client, Reason::BadRequest);
     }

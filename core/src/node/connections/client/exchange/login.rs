@@ -208,8 +208,8 @@ impl Exchange {
     ) -> bool {
         cookie::strip_response(&mut head.fields);
         let Some(login) = &self.request.login else { return false };
-        let (session, can_redirect) =
-            (login.session().cloned(), login.visitor.login_request.is_some());
+        let session = login.session().cloned();
+        let can_redirect = login.visitor.login_request.is_some();
         let is_refusal = matches!(head.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         let Some(mut groups) =
             is_refusal.then(|| wire::read_login_required(&head.fields)).flatten()
@@ -293,7 +293,8 @@ impl Exchange {
         error: &Error,
         retry: Option<String>,
     ) {
-        let (reason, message) = (error.reason(), error.to_string());
+        let reason = error.reason();
+        let message = error.to_string();
         let (title, label) = error.page_labels();
         let retry = retry.or_else(|| self.request.login.as_ref()?.retry_url());
         let mut url = retry.unwrap_or_else(|| LOGIN_PATH.into());

@@ -31,7 +31,9 @@ impl Exchange {
         client: &mut Client,
         request: &Request,
     ) {
-        let (head, end, admission) = (&request.head, request.end, &client.admission);
+        let head = &request.head;
+        let end = request.end;
+        let admission = &client.admission;
         client.actions.extend(admission.returning_agent_key(head).map(Action::AgentReturned));
         let record = client.new_request_record(head);
         let own = match admission.validate_registration(request, Port::Proxy, client.peer.ip()) {

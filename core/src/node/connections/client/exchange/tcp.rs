@@ -23,7 +23,8 @@ impl Exchange {
         request: TcpRequest,
     ) {
         let TcpRequest { method, transport, endpoint, head, resumption, .. } = request;
-        let (peer, local) = (client.peer, client.local_addr);
+        let peer = client.peer;
+        let local = client.local_addr;
         let origin = ClientAddresses {
             peer,
             local,
@@ -57,10 +58,8 @@ impl Exchange {
         {
             DurationHeaderName::Silence.write(silence, &mut request.fields);
         }
-        let (kind, address) = (
-            CallKind::Tcp(Box::new(request)),
-            client.admission.rate_limit_key(&head.fields, peer.ip()),
-        );
+        let kind = CallKind::Tcp(Box::new(request));
+        let address = client.admission.rate_limit_key(&head.fields, peer.ip());
         self.admit(
             client,
             UnadmittedCall {

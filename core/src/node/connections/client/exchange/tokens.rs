@@ -87,7 +87,8 @@ impl Exchange {
         owner: Owner,
     ) -> Check {
         let check = Check::Token(key.0, key.1.clone(), Some(owner));
-        let (endpoint, freshness) = (endpoint.clone(), Freshness::Current);
+        let endpoint = endpoint.clone();
+        let freshness = Freshness::Current;
         self.request.token =
             Some(Box::new(PresentedToken { key, access: None, freshness, endpoint }));
         check
@@ -103,7 +104,8 @@ impl Exchange {
         let access = access?
             .check_not_expired(client.clock.now())?
             .check_endpoint_allowed(&presented.endpoint)?;
-        (presented.access, presented.freshness) = (Some(access.clone()), Freshness::Current);
+        presented.access = Some(access.clone());
+        presented.freshness = Freshness::Current;
         self.request.token = Some(presented);
         Ok(access)
     }
@@ -135,7 +137,8 @@ impl Exchange {
         presented.freshness = Freshness::Stale;
         match access.and_then(|access| access.check_endpoint_allowed(&presented.endpoint)) {
             Ok(access) => {
-                (presented.access, presented.freshness) = (Some(access), Freshness::Current);
+                presented.access = Some(access);
+                presented.freshness = Freshness::Current;
             }
             // The token of a request in flight was verified again. Let the request continue while
             // the verifier is waiting for keys.

@@ -25,7 +25,8 @@ pub(super) enum Stage {
 impl Stage {
     /// Returns the first stage of a connection whose endpoint the driver has determined.
     pub(super) fn direct(client: &Client, endpoint: EndpointId, info: &ConnectionInfo) -> Self {
-        let (peer, now) = (client.peer.ip().to_canonical(), client.clock.now());
+        let peer = client.peer.ip().to_canonical();
+        let now = client.clock.now();
         // PROXY protocol version 1 has no LOCAL command, so a check names the proxy as its source.
         let may_be_check = info.server_name.is_none()
             && !info.is_udp

@@ -19,7 +19,8 @@ impl AgentConnection {
     pub(super) fn report_opened(&mut self) {
         let Some(registration) = &mut self.registration else { return };
         let outage = registration.origin.agent_report.outage.take();
-        let (origin, subject) = (&registration.origin, registration.subject());
+        let origin = &registration.origin;
+        let subject = registration.subject();
         let Some(identity) = &registration.agent_identity else { return };
         let agent = Agent::new(origin.agent_report.instance, origin.address, identity, subject);
         let token = registration.lease.as_deref().map(|(_, lease)| lease.access().validity());

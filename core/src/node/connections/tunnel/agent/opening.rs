@@ -198,7 +198,8 @@ impl AgentConnection {
         handshake: ServerHandshake,
         request: &http1::Request,
     ) {
-        (self.stage, self.shortcut_kind) = (Stage::Opening(handshake), ShortcutKind::Spliced);
+        self.stage = Stage::Opening(handshake);
+        self.shortcut_kind = ShortcutKind::Spliced;
         self.on_request(now, request);
         self.poll_handshake(now);
     }
@@ -220,7 +221,9 @@ impl AgentConnection {
         subject: &str,
     ) {
         self.actions.extend(admitted.refusal_report(token, reason));
-        let (endpoint, subject, peer) = (admitted.key.id.to_string(), subject.into(), self.peer);
+        let endpoint = admitted.key.id.to_string();
+        let subject = subject.into();
+        let peer = self.peer;
         let event = LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
         self.refuse_with(now, local_response::error_response(reason, ""), event);
     }
@@ -236,7 +239,8 @@ impl AgentConnection {
         let (token, subject) =
             admitted.token.as_ref().map(|(token, access)| (token, access.name())).unzip();
         self.actions.extend(admitted.refusal_report_with_cause(token, reason, Some(cause)));
-        let (endpoint, subject) = (admitted.key.id.to_string(), subject.unwrap_or("").into());
+        let endpoint = admitted.key.id.to_string();
+        let subject = subject.unwrap_or("").into();
         let event =
             LogEvent::AgentRefused { endpoint, subject, peer: self.peer, reason, suppressed: 0 };
         self.refuse_with(now, reply, event);

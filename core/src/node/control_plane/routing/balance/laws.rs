@@ -17,8 +17,8 @@ struct Node {
 
 impl Node {
     fn new(settings: Rebalance, workers: u16, rng: Rng) -> Self {
-        let (balance, ids) =
-            (Rebalancer::new(settings, workers, rng), ConnIds::new(Side::Accepted));
+        let balance = Rebalancer::new(settings, workers, rng);
+        let ids = ConnIds::new(Side::Accepted);
         Self { balance, routes: Routes::new(), ids, held: Vec::new() }
     }
 
@@ -88,7 +88,8 @@ fn remote(upstreams: &[Upstream]) -> u64 {
 /// Returns a route change that adds another node as an upstream of an endpoint, with the given
 /// weight.
 fn elsewhere(instance: u64, number: u64, weight: u32) -> RouteChange {
-    let (key, target) = (endpoint(number), Target::Node(InstanceId(instance)));
+    let key = endpoint(number);
+    let target = Target::Node(InstanceId(instance));
     RouteChange { key, target, weight: (weight > 0).then_some(weight) }
 }
 
@@ -124,7 +125,8 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
                 0..=3 => node.connect_random(now, &mut rng),
                 4 => _ = node.disconnect_random(now, &mut rng),
                 5 => {
-                    let (instance, number) = (1 + rng.below(4), rng.below(20));
+                    let instance = 1 + rng.below(4);
+                    let number = rng.below(20);
                     let weight = u32::try_from(rng.below(12)).expect("small value fits");
                     node.change(now, &elsewhere(instance, number, weight));
                 }

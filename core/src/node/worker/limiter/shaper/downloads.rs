@@ -50,7 +50,8 @@ impl Downloads {
             && let Some((tenant, rate)) = limit()
             && !self.scheduler.try_charge(cx.now, tenant, length, rate)
         {
-            let (tenant, mut body) = (tenant.into(), Body::new(false, None));
+            let tenant = tenant.into();
+            let mut body = Body::new(false, None);
             body.push(bytes, end);
             let ticket = self.scheduler.enqueue(cx, &tenant, call);
             self.calls.insert(

@@ -37,7 +37,8 @@ pub(super) struct Context<'a> {
 
 impl Shaper {
     pub(super) fn new(workers: u16) -> Self {
-        let (downloads, uploads) = (Downloads::new(workers), Uploads::new(workers));
+        let downloads = Downloads::new(workers);
+        let uploads = Uploads::new(workers);
         Self { downloads, uploads, released: ReleasedEvents::new() }
     }
 

@@ -93,7 +93,8 @@ impl Uploads {
                 let count = turn.slice_bytes.min(grown).min(upload.withheld_credit);
                 upload.withheld_credit -= count;
                 upload.unused_credit = upload.unused_credit.saturating_add(count);
-                (upload.queue_ticket, upload.last_slice) = (None, count);
+                upload.queue_ticket = None;
+                upload.last_slice = count;
                 out.push_back((call, StreamEvent::Credit(count)));
             }
         }

@@ -22,15 +22,16 @@ fn at(secs: u64) -> Instant {
 
 fn online(listed: &DisplayedListener) -> LogEvent {
     let DisplayedListener { endpoint, service } = listed.clone();
-    let (node, rtt) = ("pico-1\u{1b}[2J".into(), Duration::from_millis(12));
+    let node = "pico-1\u{1b}[2J".into();
+    let rtt = Duration::from_millis(12);
     LogEvent::Online { endpoint, service, node, rtt }
 }
 
 /// Returns an event for a lost connection to `server`, with a retry after `secs` seconds.
 fn offline(listed: &DisplayedListener, server: &str, secs: u64) -> LogEvent {
     let DisplayedListener { endpoint, service } = listed.clone();
-    let (why, retry) =
-        (DisconnectReason::Reason(Reason::ConnectionLost), Duration::from_secs(secs));
+    let why = DisconnectReason::Reason(Reason::ConnectionLost);
+    let retry = Duration::from_secs(secs);
     LogEvent::Offline { endpoint, service, server: server.into(), why, retry }
 }
 
@@ -59,14 +60,16 @@ fn status_line_lists_every_connected_node() {
     let shops = shops(1);
     let mut block = StatusPanel::new(shops.clone(), None);
     let DisplayedListener { endpoint, service } = shops[0].clone();
-    let (node, rtt) = ("pico-2".to_owned(), Duration::from_millis(9));
+    let node = "pico-2".to_owned();
+    let rtt = Duration::from_millis(9);
     let up = LogEvent::TunnelUp {
         endpoint: endpoint.clone(),
         service: service.clone(),
         node: node.clone(),
         rtt,
     };
-    let (server, why) = ("10.0.0.1:8002".into(), DisconnectReason::Reason(Reason::ConnectionLost));
+    let server = "10.0.0.1:8002".into();
+    let why = DisconnectReason::Reason(Reason::ConnectionLost);
     let down = LogEvent::TunnelDown { endpoint, service, node, server, why, retry: rtt };
     block.on_log_event(at(0), &online(&shops[0]), WIDE);
     let mut status = |event: &LogEvent| {

@@ -67,7 +67,8 @@ impl Preface for Passthrough {
         let Some(endpoint) = rules.select_passthrough(self.public_url.as_ref(), &name) else {
             return otherwise;
         };
-        (facts.info.endpoint, facts.info.server_name) = (Some(endpoint), Some(name));
+        facts.info.endpoint = Some(endpoint);
+        facts.info.server_name = Some(name);
         Verdict::SelectTransport(0, Transport::Plain)
     }
 }
