@@ -69,6 +69,9 @@ impl ControlPlane {
                 self.publish_cut_off();
             }
             self.update_limiter(Limiter::resolve_deferred);
+            // A record that this tick has written is advertised through a timer of gossip.
+            self.membership.tick(now);
+            self.pump_gossip();
         }
         if self.may_rebalance() {
             self.update_routing(Routing::rebalance);
