@@ -5,7 +5,7 @@ use super::gossip::{CLUSTER, GENERATION, ME, MOST, addr};
 use super::{Event, Seen, Subject};
 use crate::check::truth::known;
 use crate::choices::Choices;
-use crate::wires_of_host;
+use crate::{defaults, wires_of_host};
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -13,13 +13,13 @@ use http::Method;
 use pico_core::auth::{Revocation, Revoked};
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
-use pico_core::gossip::{self, NodeId, Timing};
+use pico_core::gossip::{self, NodeId};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
-use pico_core::node::{ControlPlane as Machine, DriverRequest, Message, NodeConfig};
+use pico_core::node::{ControlPlane as Machine, DriverRequest, Message};
 use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
 use pico_core::server::CallId;
 use pico_core::{Instant, Outbox, Seed};
@@ -206,29 +206,18 @@ impl Subject for Node {
     const STEPS_MAX: usize = 24;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
-        let mut config = NodeConfig::minimal();
+        let name = NodeId::parse(b"me").expect("a valid name");
+        let mut config =
+            defaults::node_config(gossip::Settings::new(name, ME, addr(0), GENERATION));
         config.workers = WORKERS;
-        config.node_id = "me".into();
-        config.instance_id = ME;
         config.token_ports = vec![Port::Upstream];
         config.grace_period = *choices.pick(&[Duration::from_mins(1), Duration::from_millis(10)]);
-        let gossip = gossip::Settings {
-            cluster: CLUSTER.into(),
-            boot: ME,
-            keys: gossip::Keyring::default(),
-            generation: GENERATION,
-            id: NodeId::parse(b"me").expect("a valid name"),
-            addr: addr(0),
-            notes: Vec::new(),
-            pace: Timing::default(),
-        };
         let seeds: [&[(&str, u16)]; 3] =
             [&[], &[("10.0.0.1", 8001)], &[("nodes.test", 8002), ("more.test", 8003)]];
         let join = choices.pick(&seeds).iter().map(|(host, port)| ((*host).to_owned(), *port));
         config.seeds = join.collect();
         config.abort_if_join_fails = choices.chance(1, 4);
         let seed = Seed::from_u64(u64::from(choices.byte()));
-        config.gossip = Some(gossip);
         let machine = Machine::new(now, &config, &seed).expect("a valid configuration");
         let world = Self {
             dialing: Vec::new(),

@@ -1,12 +1,12 @@
 //! The life cycle of a node's control plane, from its first DNS lookup to its shutdown.
 
-use crate::server::kit::{default_config, gossip_settings, instance_id};
+use crate::server::kit::default_config;
 use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{Departure, LogEvent};
-use pico_core::node::{ControlPlane, Message, NodeConfig};
+use pico_core::node::{ControlPlane, Message};
 use pico_core::routing::{Change, Target, Upstream};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
@@ -47,9 +47,7 @@ fn node_emits_no_actions_after_shutdown() {
 #[test]
 fn tick_leaves_no_expired_deadline() {
     let mut now = Instant::ZERO;
-    let mut config = NodeConfig::minimal();
-    config.instance_id = instance_id(0);
-    config.gossip = Some(gossip_settings(0));
+    let mut config = default_config(0);
     config.seeds = vec![("nodes.test".to_owned(), 8004)];
     let mut node = ControlPlane::new(now, &config, &Seed::from_u64(1)).unwrap();
     for _ in 0..100 {
