@@ -99,7 +99,8 @@ impl Ranking {
 
     /// Lowers the rank of a silent upstream, or the weight of a node with some silent tunnels.
     fn account_for_silence(&mut self, upstream: Upstream, usability: Usability) {
-        let Usability { is_silent, responsive_tunnels, .. } = usability;
+        // Load balancing applies `path`, and the caller has applied `available_tunnels`.
+        let Usability { path: _, is_silent, available_tunnels: _, responsive_tunnels } = usability;
         if is_silent {
             let rank = match self.rank(upstream.place) {
                 Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
@@ -129,10 +130,10 @@ impl Health {
             && !self.fast_failures.has_suspects(now, endpoint)
         {
             debug_assert!(
-                routes.upstreams(endpoint).iter().all(|upstream| {
-                    let usability = signals.usability(*upstream);
-                    !usability.is_silent && usability.responsive_tunnels == upstream.weight
-                }),
+                routes
+                    .upstreams(endpoint)
+                    .iter()
+                    .all(|upstream| !signals.usability(*upstream).affects_rank(*upstream)),
                 "are_all_responsive omits a signal"
             );
             return ranking;

@@ -22,6 +22,12 @@ pub(super) struct Usability {
 }
 
 impl Usability {
+    /// Returns `true` if the signals lower the rank or the weight of `upstream`.
+    pub(super) const fn affects_rank(self, upstream: Upstream) -> bool {
+        let Self { path: _, is_silent, available_tunnels, responsive_tunnels } = self;
+        is_silent || available_tunnels < upstream.weight || responsive_tunnels < upstream.weight
+    }
+
     /// Returns `true` if a response from an agent is to be expected.
     pub(super) fn reaches_agent(self) -> bool {
         self.path == Some(PeerHealth::Alive) && !self.is_silent
@@ -62,8 +68,8 @@ impl Signals<'_> {
         }
     }
 
-    /// Returns `true` if no target is silent or has an unavailable tunnel, so that ranking the
-    /// targets is unnecessary.
+    /// Returns `true` if no signal [affects the rank](Usability::affects_rank) of any target, without
+    /// visiting the targets.
     pub(super) fn are_all_responsive(&self) -> bool {
         self.agents.is_fully_responsive() && !self.nodes.is_any_silent()
     }

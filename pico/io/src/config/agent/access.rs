@@ -134,7 +134,12 @@ impl ServiceAccess {
             (_, Some(key)) => key.set_lenient(&mut self.keys, text)?,
             ("private", None) => self.private = flag(text)?,
             ("link-lifetime", None) => self.link_lifetime = Some(parse_long_duration(text)?),
-            (_, None) => set_file(&mut self.users_file, text)?,
+            (_, None) => {
+                // The caller reports a key without a row. Any other row needs its own arm here.
+                let has_row = || ListenerKey::find(&format!("access.{key}")).is_some();
+                debug_assert!(key == "users-file" || !has_row(), "access.{key} has no setter");
+                set_file(&mut self.users_file, text)?;
+            }
         }
         Ok(())
     }

@@ -38,17 +38,44 @@ pub(crate) struct ListenerSettings {
 impl ListenerSettings {
     /// Copies the settings for which the released [`Listener`] has no field.
     fn apply_to_listener(&self, listener: &mut ListenerOptions) {
-        listener.forwarded_host = self.forwarded_host;
-        listener.retry_for = self.retry_for;
-        listener.headers.clone_from(&self.headers);
+        // The pattern names every field, so that the compiler reports a new one.
+        let Self {
+            forwarded_host,
+            retry_for,
+            headers,
+            protocol: _,
+            proxy_protocol: _,
+            host_header: _,
+            tls: _,
+            health: _,
+            access: _,
+            spa: _,
+            public_port: _,
+        } = self;
+        listener.forwarded_host = *forwarded_host;
+        listener.retry_for = *retry_for;
+        listener.headers.clone_from(headers);
     }
 
     /// Copies the settings of a route to a service.
     pub(super) fn apply_to_route(&self, backend: &mut BackendOptions) {
-        backend.host_header.clone_from(&self.host_header);
-        backend.forwarded_host = self.forwarded_host;
-        backend.retry_for = self.retry_for;
-        backend.headers.clone_from(&self.headers);
+        let Self {
+            host_header,
+            forwarded_host,
+            retry_for,
+            headers,
+            protocol: _,
+            proxy_protocol: _,
+            tls: _,
+            health: _,
+            access: _,
+            spa: _,
+            public_port: _,
+        } = self;
+        backend.host_header.clone_from(host_header);
+        backend.forwarded_host = *forwarded_host;
+        backend.retry_for = *retry_for;
+        backend.headers.clone_from(headers);
     }
 
     fn tcp_options(&self) -> TcpOptions {
