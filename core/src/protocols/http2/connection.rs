@@ -114,7 +114,7 @@ impl<A: CommonAction> Connection<A> {
             decoder: Decoder::default(),
             head_size_hint: (0, 0),
             unacked_settings: 0,
-            pending_resets: PendingResets::new(now),
+            pending_resets: PendingResets::new(),
             has_progressed: false,
             sender: Sender::new(),
             streams: BTreeMap::new(),

@@ -22,7 +22,7 @@ pub(super) struct PendingResets {
 }
 
 impl PendingResets {
-    pub(super) fn new(_now: Instant) -> Self {
+    pub(super) fn new() -> Self {
         Self { waiting: VecDeque::new(), batch_len: 0, budget: Budget::for_own_resets() }
     }
 

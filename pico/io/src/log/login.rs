@@ -115,8 +115,8 @@ fn explain_denial(user: &Identity) -> String {
     ];
     causes
         .iter()
-        .filter(|cause| cause.0)
-        .map(|condition| condition.1)
+        .filter(|(applies, _)| *applies)
+        .map(|(_, text)| *text)
         .collect::<Vec<_>>()
         .join("; ")
 }

@@ -36,7 +36,7 @@ impl Certificates {
             self.report
                 .as_ref()
                 .and_then(|report| find(report, &row.name))
-                .map_or(0, |known| known.failures)
+                .map_or(0, |previous| previous.failures)
         };
         report
             .rows

@@ -53,7 +53,8 @@ fn position_of(record: &Record) -> Option<u64> {
 fn redact_for_caller(tx: &Transaction<'_>, mut change: AuditEntry) -> Option<AuditEntry> {
     let Some(name) = tx.caller_tenant() else { return Some(change) };
     if change.role != ActorRole::Tenant {
-        (change.actor, change.token_id) = Default::default();
+        change.actor.clear();
+        change.token_id.clear();
     }
     let epoch = core::mem::take(&mut change.epoch);
     (epoch == tx.owner_epoch(name)).then_some(change)

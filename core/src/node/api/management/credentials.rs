@@ -361,7 +361,8 @@ fn to_api(
     if let Some(creator) = created_by.as_mut().filter(|creator| creator.role != ActorRole::Tenant)
         && tx.caller_tenant().is_some()
     {
-        (creator.actor, creator.token_id) = Default::default();
+        creator.actor.clear();
+        creator.token_id.clear();
     }
     let is_unknown = scope == Scope::Read && has_older_node(tx);
     common.warnings.add("unsupported_node", is_unknown.then_some(SCOPE_UNSUPPORTED_MESSAGE));

@@ -317,7 +317,8 @@ fn save(
             ]
         };
         let fields = old.1.zip(new.1).filter(|_| action == "update").into_iter().flat_map(differs);
-        change.fields = fields.filter(|field| field.1).map(|field| field.0.into()).collect();
+        change.fields =
+            fields.filter(|(_, differs)| *differs).map(|(name, _)| name.into()).collect();
         change.action = action.into();
         change.object = format!("port {number}");
         change.tenant = tenant;

@@ -119,7 +119,7 @@ impl Restore<'_, '_> {
         owned.extend(records.iter_prefix(Kind::CREDENTIAL, credential_prefix(name), "").cloned());
         let ports = self.tx.index.ports.reserved_for(name, self.tx.registry());
         let ports = ports
-            .filter_map(|reserved| records.record(Kind::PORT, port::key(reserved.0).as_bytes()));
+            .filter_map(|(number, _)| records.record(Kind::PORT, port::key(number).as_bytes()));
         owned.extend(ports.cloned());
         for record in &owned {
             match record.kind {

@@ -10,6 +10,7 @@ use super::seeds::{Seeds, WARN_INTERVAL_MIN};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
@@ -257,8 +258,8 @@ impl Cluster {
     /// Returns when this node last regained contact with other nodes. A process that was suspended
     /// has had no contact with any of them.
     pub(super) fn last_reunion(&self, now: Instant) -> Option<Instant> {
-        let was_suspended = self.active_at + SILENCE <= now && !self.peers.is_empty();
-        if was_suspended { Some(now) } else { self.reunited_at }
+        let was_paused = PauseDetector::new(SILENCE).was_paused(now, self.active_at);
+        if was_paused && !self.peers.is_empty() { Some(now) } else { self.reunited_at }
     }
 
     pub(super) fn tick(&mut self, now: Instant) {

@@ -208,7 +208,7 @@ fn replace_file<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -
         let _ = fs::remove_file(&temporary);
     } else if let Some(directory) = path.parent() {
         // Not every system can sync a directory.
-        let _ = File::open(directory).and_then(|file| file.sync_all());
+        let _ = File::open(directory).and_then(|directory| directory.sync_all());
     }
     written
 }

@@ -41,8 +41,8 @@ impl Protection {
             },
             restrictions: all
                 .iter()
-                .filter(|restriction| restriction.0)
-                .map(|restriction| restriction.1.into())
+                .filter(|(is_set, _)| *is_set)
+                .map(|(_, name)| (*name).into())
                 .collect(),
         }
     }

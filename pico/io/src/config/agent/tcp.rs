@@ -175,8 +175,8 @@ pub(super) fn parse_udp_service(text: &str) -> Result<Service, String> {
 
 fn without_scheme<'a>(addr: &'a str, scheme: &str) -> &'a str {
     addr.split_once("://")
-        .filter(|parts| parts.0.eq_ignore_ascii_case(scheme))
-        .map_or(addr, |parts| parts.1)
+        .filter(|(found, _)| found.eq_ignore_ascii_case(scheme))
+        .map_or(addr, |(_, rest)| rest)
 }
 
 pub(super) const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP or UDP";
