@@ -6,10 +6,12 @@
 use crate::server::kit::admin::http;
 use crate::server::kit::{Rig, START, default_config};
 use bytes::BytesMut;
+use pico_core::Machine as _;
 use pico_core::gossip::wire::{Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State, Timing};
-use pico_core::host::{Fault, Host as _, Input};
-use pico_core::id::InstanceId;
+use pico_core::host::{Address, Fault, Host as _, Input};
+use pico_core::id::{InstanceId, WorkerId};
+use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{Departure, JoinError, LogEvent};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -151,10 +153,13 @@ fn stopped_node_does_not_send_a_pending_sync_request() {
     rig.stall(dial);
     rig.connect(dial);
     assert!(!rig.node.outbox(dial.1).unwrap().is_empty());
-    rig.drain();
-    rig.pass(SECOND * 6);
-    assert!(rig.is_done());
-    assert_eq!(rig.deadline(), None);
+    // No time passes, because the request would otherwise time out by itself.
+    for message in
+        [ToControlPlane::Drain, ToControlPlane::WorkerIdle(WorkerId(0)), ToControlPlane::Closed(0)]
+    {
+        rig.write_to(Address::Node, pico_core::node::Message::ControlPlane(message));
+    }
+    assert_eq!(rig.node.deadline(), None);
     assert!(rig.node.outbox(dial.1).is_none());
 }
 

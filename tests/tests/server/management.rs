@@ -237,7 +237,12 @@ fn change_is_confirmed_only_when_it_is_enforced_and_stored() {
     let store = |rig: &mut Rig, success| {
         rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(success)));
     };
+    // Finish the writes of the startup, so that the change's own write starts at once.
+    while rig.batches.pop().is_some() {
+        store(rig, true);
+    }
     let at = send(rig, "PUT /rules/a", "", "{}");
+    assert_eq!(rig.batches.len(), 1);
     assert_eq!(rig.text(at), "");
     store(rig, false);
     assert_eq!(response(rig, at).0, 500);
