@@ -17,26 +17,32 @@ pub(super) struct Reachability {
 #[derive(Debug)]
 struct Failure {
     since: Instant,
-    /// Whether a probe has failed too. One lost packet can explain the first failure.
-    is_confirmed: bool,
-    /// Whether the node accepted the connection of the latest probe, but not its handshake.
-    is_rejected: bool,
+    state: State,
     /// When to send the next probe, or `None` while one is in flight.
     next_probe: Option<Instant>,
+}
+
+/// What the probes have shown about a failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    /// No probe has failed yet. One lost packet can explain the first failure.
+    Suspected,
+    /// The latest probe failed without a rejected handshake.
+    Unreachable,
+    /// The node accepted the connection of the latest probe, but not its handshake.
+    Rejected,
 }
 
 impl Reachability {
     /// Records a failed request or link.
     pub(super) fn on_failure(&mut self, now: Instant, node: InstanceId) {
-        let failure =
-            Failure { since: now, is_confirmed: false, is_rejected: false, next_probe: Some(now) };
+        let failure = Failure { since: now, state: State::Suspected, next_probe: Some(now) };
         self.failing.entry(node).or_insert(failure);
     }
 
     pub(super) fn on_probe_failed(&mut self, now: Instant, node: InstanceId, is_rejected: bool) {
         if let Some(failure) = self.failing.get_mut(&node) {
-            failure.is_confirmed = true;
-            failure.is_rejected = is_rejected;
+            failure.state = if is_rejected { State::Rejected } else { State::Unreachable };
             failure.next_probe = Some(now + PROBE_INTERVAL);
         }
     }
@@ -48,12 +54,13 @@ impl Reachability {
 
     /// Returns since when a node has been unreachable, if it is.
     pub(super) fn unreachable_since(&self, node: InstanceId) -> Option<Instant> {
-        self.failing.get(&node).filter(|failure| failure.is_confirmed).map(|failure| failure.since)
+        let failure = self.failing.get(&node)?;
+        (failure.state != State::Suspected).then_some(failure.since)
     }
 
     /// Returns whether a node is unreachable because it rejects this node's handshakes.
     pub(super) fn rejects_handshakes(&self, node: InstanceId) -> bool {
-        self.failing.get(&node).is_some_and(|failure| failure.is_rejected)
+        self.failing.get(&node).is_some_and(|failure| failure.state == State::Rejected)
     }
 
     /// Returns a node whose probe is due. The caller must report the probe's result.
