@@ -1,4 +1,4 @@
-//! The role of whoever has made a change, as records store it.
+//! The role of the author of a change, in its stored format.
 
 use crate::basics::prelude::*;
 use serde::{Deserialize, Serialize};

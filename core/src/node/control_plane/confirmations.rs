@@ -48,7 +48,7 @@ struct PendingChange {
     /// What the workers must enforce, and the sequence number that storage must reach. Both are
     /// known once the records have reported the change.
     required_versions: Option<(EnforcedSerials, u64)>,
-    /// The result of the change's push, once the push has ended.
+    /// Why other nodes may lack the change, or `None` while it is still being sent to them.
     doubts: Option<Arc<Doubts>>,
     deadline: Instant,
 }

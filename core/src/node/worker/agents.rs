@@ -127,7 +127,9 @@ impl Worker {
         let mut idle = Vec::new();
         for conn in self.shedder.select_count(movable, count) {
             // Repeated requests would leave a busy agent with too many draining tunnels.
-            idle.extend(self.conns.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
+            if let Some(key) = self.conns.agent(conn).and_then(AgentConnection::key_if_idle) {
+                idle.push(key.clone());
+            }
             self.ask_to_move(conn);
         }
         if !idle.is_empty() {

@@ -52,7 +52,8 @@ impl ListenerItem {
         errors.ok_or_record(parse(&entry.text).map_err(|why| self.value_error(entry, why)))
     }
 
-    /// Formats an error about the whole item. `prefix` completes the key with which `why` starts.
+    /// Formats an error at the item's location. If `why` starts with a key, `prefix` is the key's
+    /// section, such as `access.`.
     pub(super) fn error(&self, prefix: &str, why: &str) -> String {
         format!("{}: {prefix}{why}", self.location(self.position))
     }

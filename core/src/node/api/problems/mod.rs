@@ -93,10 +93,12 @@ impl ClusterQuery for Problems {
         }
         Overview::ALL.gather_node(node, cx, &mut part.health);
         part.conditions.gather_node(node, cx, &part.limits);
-        part.usage_full.extend(node.is_usage_storage_full.then(|| cx.node_name.into()));
-        part.rules_missing.extend(
-            node.cluster.missing_rules_warning.clone().map(|why| (cx.node_name.into(), why)),
-        );
+        if node.is_usage_storage_full {
+            part.usage_full.insert(cx.node_name.into());
+        }
+        if let Some(warning) = &node.cluster.missing_rules_warning {
+            part.rules_missing.insert(cx.node_name.into(), warning.clone());
+        }
         if node.snapshot.file_rules.has_empty_denylist() {
             part.empty_denylists.insert(cx.node_name.into());
         }

@@ -55,5 +55,5 @@ pub(super) fn parse_interval(text: &str) -> Result<Duration, String> {
 
 /// The error for a path as the health check of a TCP listener.
 pub(super) const NOT_FOR_TCP: &str = "expected off or tcp for a TCP listener, not a path";
-/// The maximum number of consecutive checks that a change of health can require.
+/// The maximum value of a health check's healthy and unhealthy thresholds.
 pub(super) const THRESHOLD_MAX: usize = 100;

@@ -122,7 +122,7 @@ impl Address {
 /// The compiled `access` keys of a listener.
 #[derive(Default)]
 pub(super) struct ListenerRule {
-    /// The part for the released `settings`, unless that part restricts nothing.
+    /// The restrictions that the released `EndpointRule` can express, or `None` if there are none.
     pub(super) released: Option<EndpointRule>,
     pub(super) complete: Option<Box<CompleteRule>>,
 }
