@@ -19,6 +19,7 @@
 
 use pico_sim::e2e::{Process, TOKIO, skip_without};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -210,8 +211,12 @@ impl Shell {
         let awaited = RefCell::new(&mut self.awaited);
         self.process.wait_for_next(what, |line| {
             let mut awaited = awaited.borrow_mut();
-            if let Some(up) = awaited.iter().position(|word| line.contains(word)) {
-                awaited.remove(up);
+            // Python writes its newline separately, so two commands can share a line.
+            let messages: BTreeSet<_> =
+                awaited.iter().copied().filter(|word| line.contains(word)).collect();
+            for message in messages {
+                let at = awaited.iter().position(|word| *word == message);
+                awaited.remove(at.expect("the message is awaited"));
             }
             found(line, &awaited)
         })
