@@ -269,9 +269,21 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     until_some(what, || holds().then_some(()));
 }
 
+/// Like [`until`], but polls only four times per second. Use this to save CPU time if each poll
+/// starts a process and the wait takes seconds.
+#[track_caller]
+pub fn until_slowly(what: &str, mut holds: impl FnMut() -> bool) {
+    poll(what, Duration::from_millis(250), || holds().then_some(()));
+}
+
 /// Polls until `find` returns a value. Panics after [`PATIENCE`].
 #[track_caller]
-pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+pub fn until_some<T>(what: &str, find: impl FnMut() -> Option<T>) -> T {
+    poll(what, Duration::from_millis(2), find)
+}
+
+#[track_caller]
+fn poll<T>(what: &str, pause: Duration, mut find: impl FnMut() -> Option<T>) -> T {
     let clock = pico_io::sys::clock::Clock::start();
     let end = clock.now() + PATIENCE;
     loop {
@@ -280,7 +292,7 @@ pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         }
         assert!(clock.now() < end, "timed out waiting for: {what}");
         // Polling without a pause would take CPU time from the processes that the test waits for.
-        std::thread::park_timeout(Duration::from_millis(2));
+        std::thread::park_timeout(pause);
     }
 }
 

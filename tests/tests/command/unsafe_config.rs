@@ -3,7 +3,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Process, Runtime, Server, until};
+use pico_sim::e2e::{Process, Runtime, Server, until_slowly};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -201,7 +201,7 @@ fn denylist_that_becomes_empty_is_reported(on: &'static Runtime) {
     };
     assert!(!has_problem());
     fs::write(folder.1.join("banned"), "# The download has failed.").unwrap();
-    until("the problem to be listed", has_problem);
+    until_slowly("the problem to be listed", has_problem);
     assert!(warns());
 }
 

@@ -5,7 +5,7 @@ use crate::kit::Authority;
 use crate::tokens::{Folder, KEY, now, sign};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use jsonwebtoken::{Algorithm, EncodingKey};
-use pico_sim::e2e::{Process, Relay, Runtime, Scripted, Server, until};
+use pico_sim::e2e::{Process, Relay, Runtime, Scripted, Server, until, until_slowly};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -78,7 +78,7 @@ fn one_command_on_any_node_diagnoses_each_failure(on: &Runtime) {
         agent
     };
     let diagnoses = |command: &str, words: &[&str]| {
-        until(&format!("{words:?} in {command}"), || {
+        until_slowly(&format!("{words:?} in {command}"), || {
             let output = operate(on, &asked, &["--token-file", &admin], command);
             output.lines().any(|line| words.iter().all(|word| line.contains(word)))
         });

@@ -4,7 +4,7 @@
 use super::Machine;
 use super::doctor::{DOMAIN, WILDCARD, checks, dns, doctor};
 use pico_sim::e2e::{
-    Client, Process, Runtime, Server, Service, listening, reserved_address, until,
+    Client, Process, Runtime, Server, Service, listening, reserved_address, until, until_slowly,
 };
 use serde_json::Value;
 use std::fs;
@@ -112,11 +112,13 @@ fn port_opens_on_each_node_that_can_bind_it(on: &'static Runtime) {
     urls(&mut agent);
     second.wait_for("the failure", |line| line.contains("cannot listen on a public").then_some(()));
     let show = || laptop.json(&format!("port show {}", port.port()));
-    until("the report", || show()["message"].to_string().contains("node second cannot listen"));
+    until_slowly("the report", || {
+        show()["message"].to_string().contains("node second cannot listen")
+    });
     assert_eq!(status(port), 200);
 
     drop(squatter);
-    until("the retry", || show()["status"] == "active");
+    until_slowly("the retry", || show()["status"] == "active");
     assert_eq!(status(other), 200);
 }
 
