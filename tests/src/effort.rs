@@ -1,17 +1,40 @@
-//! Selects how thorough the tests are. By default they run a sample of their cases. With
-//! `PICO_EFFORT=full`, which `.ci/full` sets, they run all cases.
+//! Selects how thorough the tests are, with the environment variable `PICO_EFFORT`.
+//!
+//! | Value | Set by | Cases |
+//! | --- | --- | --- |
+//! | `quick` | The default | A small sample |
+//! | `ci` | `.ci/run` and the mutation tests | All scenarios and saved cases, and a larger sample of generated cases |
+//! | `full` | `.ci/full effort` | All cases |
 
 use std::sync::{Mutex, PoisonError};
-use std::thread;
+use std::{env, thread};
 
-/// Returns `all` if `PICO_EFFORT=full` is set, and `some` otherwise.
-pub fn of<T>(some: T, all: T) -> T {
-    if is_full() { all } else { some }
+/// Returns the argument for the level that `PICO_EFFORT` selects.
+///
+/// Panics if the level is unknown, so that a typo cannot select the smallest sample unnoticed.
+pub fn of<T>(quick: T, ci: T, full: T) -> T {
+    match env::var("PICO_EFFORT").unwrap_or_default().as_str() {
+        "" | "quick" => quick,
+        "ci" => ci,
+        "full" => full,
+        other => panic!("PICO_EFFORT is {other:?}; expected quick, ci or full"),
+    }
+}
+
+/// Returns whether the tests run at the default level.
+pub fn is_quick() -> bool {
+    of(true, false, false)
 }
 
 /// Returns whether `PICO_EFFORT=full` is set.
 pub fn is_full() -> bool {
-    std::env::var_os("PICO_EFFORT").is_some_and(|effort| effort == "full")
+    of(false, false, true)
+}
+
+/// Returns the number of cases for a property test: a tenth of `all` at the default level, and
+/// `all` otherwise.
+pub fn cases(all: u32) -> u32 {
+    of(all.div_ceil(10), all, all)
 }
 
 /// Calls `what` for each item, in parallel on all cores. Cargo runs test binaries one at a time, so

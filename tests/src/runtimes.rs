@@ -19,14 +19,18 @@ macro_rules! each_runtime {
 
 /// Runs each scenario once, on tokio. Use this unless the runtime or the version matters.
 ///
-/// A scenario is `fn name(on: &'static Runtime)` or `fn name(on: Pair)`.
+/// A scenario is `fn name(on: &'static Runtime)` or `fn name(on: Pair)`. Attributes before its name,
+/// such as `#[ignore = "slow"]`, apply to the test.
 #[macro_export]
 macro_rules! once {
-    ($($test:ident),* $(,)?) => { $crate::runtime_tests! { [$($test)*] tokio TOKIO () } };
+    ($($(#[$attribute:meta])* $test:ident),* $(,)?) => {
+        $crate::runtime_tests! { [$($(#[$attribute])* $test)*] tokio TOKIO () }
+    };
 }
 
 /// Runs each scenario once per runtime, for behavior that a runtime implements: signals, DNS
-/// lookups, timers and socket readiness.
+/// lookups, timers and socket readiness. The tests on async-std run only with `--include-ignored`,
+/// as in `.ci/run`.
 ///
 /// A scenario is `fn name(on: &'static Runtime)`, or `fn name(on: Pair)` with the same runtime on
 /// both sides.
@@ -37,9 +41,10 @@ macro_rules! on_each_runtime {
 
 /// Runs each scenario `fn name(on: Pair)` once per combination of server and agent runtime.
 ///
-/// The mixed pairs have each runtime on each side, so the other pairs run only with
-/// `--include-ignored`, as in `.ci/full effort`. `.ci/run released` runs the mixed pairs again with
-/// a released binary on one side, so use this for behavior that must work between versions.
+/// Only the pair of a server on tokio and an agent on async-std runs without `--include-ignored`.
+/// `.ci/run` adds the reverse pair, so that each runtime is tested on each side, and
+/// `.ci/full effort` adds the rest. `.ci/run released` runs the mixed pairs again with a released
+/// binary on one side, so use this for behavior that must work between versions.
 #[macro_export]
 macro_rules! on_each_pair {
     ($($test:ident),* $(,)?) => {
@@ -60,7 +65,8 @@ macro_rules! on_each_platform {
 #[macro_export]
 macro_rules! on_each_pair_of_platforms {
     ($($test:ident),* $(,)?) => {
-        mod server_on {
+        // Not `server_on`, because `.ci/run` skips some pairs of that name.
+        mod node_on {
             $crate::each_runtime! { pairs_of_platforms [$($test)*] }
         }
     };
@@ -82,13 +88,28 @@ macro_rules! platform_tests {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! runtime_tests {
-    ([$($test:ident)*] $module:ident $binary:ident $platform:tt) => {
+    ([$($(#[$attribute:meta])* $test:ident)*] $module:ident $binary:ident $platform:tt) => {
         mod $module {
-            $(#[test]
-            fn $test() {
-                $crate::e2e::isolated(|| super::$test((&$crate::e2e::$binary).into()));
+            $($crate::ignore_unless_tokio! { $binary
+                #[test]
+                $(#[$attribute])*
+                fn $test() {
+                    $crate::e2e::isolated(|| super::$test((&$crate::e2e::$binary).into()));
+                }
             })*
         }
+    };
+}
+
+#[doc(hidden)]
+#[macro_export]
+macro_rules! ignore_unless_tokio {
+    (TOKIO $test:item) => {
+        $test
+    };
+    ($binary:ident $test:item) => {
+        #[ignore = "the same test runs on tokio"]
+        $test
     };
 }
 
@@ -98,15 +119,6 @@ macro_rules! pairs {
     ($tests:tt $module:ident $binary:ident $platform:tt) => {
         mod $module {
             mod agent_on {
-                macro_rules! ignore_unless_mixed {
-                    ($module $test:item) => {
-                        #[ignore = "the mixed pairs test both runtimes"]
-                        $test
-                    };
-                    ($other:ident $test:item) => {
-                        $test
-                    };
-                }
                 $crate::each_runtime! { pair_tests ($binary $tests) }
             }
         }
@@ -118,7 +130,7 @@ macro_rules! pairs {
 macro_rules! pair_tests {
     (($server:ident [$($test:ident)*]) $module:ident $agent:ident $platform:tt) => {
         mod $module {
-            $(ignore_unless_mixed! { $module
+            $($crate::ignore_unless_default_pair! { $server $agent
                 #[test]
                 fn $test() {
                     let (server, agent) = (&$crate::e2e::$server, &$crate::e2e::$agent);
@@ -127,6 +139,18 @@ macro_rules! pair_tests {
                 }
             })*
         }
+    };
+}
+
+#[doc(hidden)]
+#[macro_export]
+macro_rules! ignore_unless_default_pair {
+    (TOKIO ASYNC_STD $test:item) => {
+        $test
+    };
+    ($server:ident $agent:ident $test:item) => {
+        #[ignore = "the default pair tests both runtimes"]
+        $test
     };
 }
 

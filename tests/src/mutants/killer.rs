@@ -57,13 +57,14 @@ impl Programs {
         Ok(Self { executables, directory: tree.sources().join("tests/tests"), limits })
     }
 
-    /// Runs `tests` with the named mutant. Disables proptest's shrinking and fixes its seed, so
-    /// that verdicts are reproducible.
+    /// Runs `tests` with the named mutant and with the samples of `.ci/run`. Disables proptest's
+    /// shrinking and fixes its seed, so that verdicts are reproducible.
     pub(super) fn run_tests(&self, tests: &Tests, mutant: Option<&str>) -> io::Result<Ended> {
         let (program, filter) = tests.parts();
         let mut command = self.command(program, mutant)?;
         command
-            .arg(filter)
+            .args([&filter, "--include-ignored"])
+            .env("PICO_EFFORT", "ci")
             .env("PROPTEST_RNG_SEED", "1")
             .env("PROPTEST_MAX_SHRINK_ITERS", "0")
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");

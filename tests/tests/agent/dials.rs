@@ -54,6 +54,7 @@ fn concurrent_registrations_are_limited_and_start_in_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_agent_registers_100_000_endpoints() {
     let names: Vec<String> = (0..100_000).map(|at| format!("e-{at}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();

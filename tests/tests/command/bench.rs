@@ -12,6 +12,7 @@ pico_sim::once!(
     fixed_rate_run_counts_every_request_as_answered_or_unsent,
     closed_loop_run_counts_responses_and_body_bytes,
     error_responses_are_counted_by_error_code,
+    #[ignore = "slow"]
     truncated_and_malformed_responses_are_counted_separately,
     waiting_for_late_responses_is_reported,
     unreachable_target_is_reported_with_exit_code_1,

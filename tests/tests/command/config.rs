@@ -373,7 +373,11 @@ fn invalid_yaml_is_reported_in_one_line_with_its_location(on: &'static Runtime) 
         assert_eq!(output.status.code(), Some(2));
     }
     // An unoptimized parser takes long to reach the limit on the number of values.
-    let items = pico_sim::effort::of("[".repeat(100) + &"]".repeat(100), "1, ".repeat(1_100_000));
+    let items = if pico_sim::effort::is_full() {
+        "1, ".repeat(1_100_000)
+    } else {
+        "[".repeat(100) + &"]".repeat(100)
+    };
     let long = file(on, "long.yaml", &format!("workers: [{items}]\n"));
     let output = pico(on, &["config", "check", &long]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -385,7 +385,7 @@ fn server_exits_with_an_error_if_the_descriptor_limit_is_too_low(on: &'static Ru
 }
 
 fn agent_exits_with_an_error_if_endpoints_exceed_the_descriptor_limit(on: &'static Runtime) {
-    let count = pico_sim::effort::of(5_000, 100_000);
+    let count = pico_sim::effort::of(5_000, 5_000, 100_000);
     let rows = (0..count).map(|at| format!("  - {{endpoint: e-{at}, addr: \"3000\"}}\n"));
     let file = file(on, "many.yaml", &format!("listeners:\n{}", rows.collect::<String>()));
     let mut command = on.command_with_descriptor_limit(4096);

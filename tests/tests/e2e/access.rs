@@ -14,6 +14,7 @@ pico_sim::once!(
     network_rules_use_x_forwarded_for_from_trusted_proxies,
     basic_auth_is_enforced_and_credentials_are_not_forwarded,
     rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules,
+    #[ignore = "slow"]
     denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks,
     client_token_passes_a_login_while_other_endpoints_stay_open,
     a_node_and_an_agent_accept_htpasswd_files,

@@ -11,6 +11,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
 pico_sim::once!(
+    #[ignore = "slow"]
     a_rolling_restart_under_load_loses_no_request,
     agent_leaves_a_draining_node_without_losing_requests,
     killing_a_node_fails_no_get_on_other_nodes_and_its_agents_reconnect,

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
+#[ignore = "slow"]
 fn all_grpc_call_types_work_across_nodes() {
     // Install the package before isolating the test, because installation needs network access.
     let Some(python) = python_with("grpcio") else { return skip_without("python3") };

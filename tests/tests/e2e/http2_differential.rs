@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
+#[ignore = "slow"]
 fn messages_translated_between_http1_and_http2_parse_identically() {
     // Install the packages before isolating the test, because installation needs network access.
     let Some(python) = python_with("h2") else { return skip_without("python3") };

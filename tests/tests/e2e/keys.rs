@@ -20,6 +20,7 @@ pico_sim::once!(
     agent_that_connects_to_the_wrong_port_prints_a_hint,
     node_with_a_different_key_cannot_join_and_logs_why,
     nodes_with_and_without_keys_cannot_join_each_other,
+    #[ignore = "slow"]
     keys_are_rotated_and_no_request_is_lost,
     a_reloaded_keys_file_applies_to_gossip_and_links,
     a_node_that_has_not_reordered_its_keys_is_reported,

@@ -12,6 +12,7 @@ pico_sim::once!(
     one_of_several_simultaneous_conditional_changes_succeeds,
     token_of_a_repeated_request_outlasts_the_stalled_original,
     restarted_node_still_warns_about_a_node_that_is_cut_off,
+    #[ignore = "slow"]
     repeated_deletion_warns_until_the_lost_node_is_forgotten,
 );
 

@@ -8,7 +8,10 @@ use pico_sim::e2e::{
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pico_sim::once!(reconnect_storm_of_a_thousand_tunnels_fails_no_request);
+pico_sim::once!(
+    #[ignore = "slow"]
+    reconnect_storm_of_a_thousand_tunnels_fails_no_request,
+);
 
 fn reconnect_storm_of_a_thousand_tunnels_fails_no_request(on: Pair) {
     let (here, there, many) =

@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 pico_sim::once!(
+    #[ignore = "slow"]
     draining_node_keeps_serving_while_new_clients_arrive,
     new_endpoint_is_reachable_through_another_node_on_the_first_request,
     resumed_node_forwards_requests_that_arrived_while_it_was_frozen,

@@ -29,10 +29,13 @@ use std::time::Duration;
 pico_sim::once!(
     node_restores_revocations_history_and_certificates_that_a_release_stored,
     profile_and_invite_of_a_release_select_the_same_server_token_and_ca,
+    #[ignore = "slow"]
     node_restores_managed_objects_that_a_release_stored,
+    #[ignore = "slow"]
     backup_of_a_release_restores_the_same_state,
     backup_of_a_release_recovers_a_deleted_tenant,
     backup_of_format_1_restores_every_type_of_object,
+    #[ignore = "slow"]
     node_restores_what_a_release_stored_about_nodes,
     service_that_a_release_installed_starts_with_its_password,
     service_that_a_release_installed_can_be_managed,

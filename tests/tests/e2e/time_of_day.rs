@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-pico_sim::once!(tokens_are_verified_again_after_a_wall_clock_jump);
+pico_sim::once!(
+    #[ignore = "slow"]
+    tokens_are_verified_again_after_a_wall_clock_jump,
+);
 
 const LIBRARY_NAME: &str = "time_of_day.so";
 

@@ -11,7 +11,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 
-pico_sim::once!(rolling_switch_to_tls_loses_no_request);
+pico_sim::once!(
+    #[ignore = "slow"]
+    rolling_switch_to_tls_loses_no_request,
+);
 
 /// Starts a GET load and a POST load on the cluster, with the extra headers `fields`.
 pub(crate) fn loads(local: &Local, fields: &str) -> [Load; 2] {

@@ -71,6 +71,7 @@ fn every_node_of_a_small_cluster_detects_a_crash_quickly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_converges_quickly_after_hundreds_of_restarts() {
     let mut cluster = Cluster::whole(&case(6, 11), Timing::default());
     for step in 0..600 {
@@ -97,6 +98,7 @@ fn graceful_leave_propagates_to_every_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn packet_loss_causes_no_false_deaths() {
     let mut lossy = case(10, 6);
     lossy.link.loss = Chance::percent(10);

@@ -25,6 +25,7 @@ fn packets_encode_and_decode_as_in_the_test_vectors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn snapshots_of_a_million_endpoints_fit_in_19_megabytes() {
     let digit = |at: u64| char::from_digit(u32::try_from(at % 36).unwrap(), 36).unwrap();
     let name = |at: u64| -> String {

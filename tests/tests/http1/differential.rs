@@ -75,7 +75,7 @@ fn independent_parser_agrees_on_accepted_and_forwarded_messages() {
 
 fn numbers() -> Range<u64> {
     let Ok(text) = std::env::var("PICO_EXCHANGES") else {
-        return 0..effort::of(EXCHANGES / 10, EXCHANGES);
+        return 0..effort::of(EXCHANGES / 100, EXCHANGES / 10, EXCHANGES);
     };
     let number = |text: &str| text.parse().expect("PICO_EXCHANGES is a number or two with ..");
     match text.split_once("..") {
@@ -84,5 +84,5 @@ fn numbers() -> Range<u64> {
     }
 }
 
-/// The number of exchanges with `PICO_EFFORT=full`. Other runs use a tenth of it.
+/// The number of exchanges with `PICO_EFFORT=full`. Other levels use a fraction of it.
 const EXCHANGES: u64 = 10_000;

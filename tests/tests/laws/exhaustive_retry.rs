@@ -423,7 +423,8 @@ fn judge(world: &World, asked: &Asked) {
 
 #[test]
 fn request_gets_one_response_and_runs_twice_only_if_idempotent() {
-    exhaust::all("one request, two upstreams", 5, 500_000, |choices| play(choices, 4));
+    let steps = pico_sim::effort::of(2, 4, 4);
+    exhaust::all("one request, two upstreams", steps + 1, 500_000, |choices| play(choices, steps));
 }
 
 const HANDSHAKE: &[u8] = b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\n\

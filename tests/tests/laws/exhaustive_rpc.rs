@@ -220,11 +220,13 @@ fn flow_control_never_deadlocks_with_tiny_windows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reset_at_any_point_does_not_affect_another_call() {
     credits("two calls, tiny windows, a reset", [1, 1], 1);
 }
 
 #[test]
+#[ignore = "slow"]
 fn flow_control_never_deadlocks_with_two_equal_bodies() {
     credits("two calls, equal bodies", [2, 2], 0);
 }

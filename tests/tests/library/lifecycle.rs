@@ -89,7 +89,7 @@ fn replacing_an_instance_runs_each_request_once() {
         };
         let mut instance = start().await;
         let mut load = Load::start(cluster.addr());
-        for _ in 0..pico_sim::effort::of(10, 200) {
+        for _ in 0..pico_sim::effort::of(10, 10, 200) {
             load.wait_for_responses().await;
             drop(std::mem::replace(&mut instance, start().await));
         }
@@ -217,7 +217,7 @@ fn clients_leave_no_threads_descriptors_or_signal_handlers_behind() {
         }
         let (before, handlers) = (usage(), status("SigCgt:"));
         let cluster = Cluster::start(1).await.unwrap();
-        for _ in 0..pico_sim::effort::of(100, 1000) {
+        for _ in 0..pico_sim::effort::of(100, 100, 1000) {
             let client = cluster.client().build().unwrap();
             let mut listener = client.listen_tcp("db").await.unwrap();
             tokio::try_join!(client.connect("db"), listener.accept()).unwrap();

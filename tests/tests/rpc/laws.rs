@@ -360,7 +360,10 @@ fn fed(mut machine: Tunnel, bytes: &[u8], cuts: &[usize]) -> (Vec<Action<u64>>, 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(pico_sim::effort::cases(256))
+    })]
 
     #[test]
     fn random_calls_deliver_every_event_to_the_peer(

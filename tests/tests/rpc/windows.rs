@@ -19,7 +19,7 @@ fn stream_over_a_high_latency_node_link_reaches_90_percent_of_tcp_throughput() {
 fn carry(by: By) {
     // The gigabit cases take ten times as long to simulate, so they run only at full effort.
     let ways = [(MBIT_100, LARGE), (GBIT_1, SMALL), (GBIT_1, LARGE)];
-    let ways = &ways[..effort::of(1, ways.len())];
+    let ways = &ways[..effort::of(1, 1, ways.len())];
     for sender in [Sender::Client, Sender::Service] {
         for &(rate, window) in ways {
             let way = Distance { round_trip: Span::millis(100), rate, window, sender, by };

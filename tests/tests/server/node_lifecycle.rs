@@ -60,6 +60,7 @@ fn tick_leaves_no_expired_deadline() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn graceful_leave_reaches_peers_when_udp_is_blocked() {
     let all = || "nodes".to_owned();
     let (only, at, lasts) = (Traffic::Datagrams, Span::secs(10), Span::secs(120));

@@ -70,6 +70,7 @@ fn restarted_node_regains_its_share_of_agents() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn balanced_cluster_moves_no_agents() {
     let mut case = returning_node();
     case.faults.clear();

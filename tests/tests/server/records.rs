@@ -169,6 +169,7 @@ fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sync_transfers_each_of_100_000_records_once_and_then_only_changes() {
     let mut net = Net::new(3, |_| ());
     for number in 0..100_000 {

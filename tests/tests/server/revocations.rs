@@ -78,6 +78,7 @@ fn the_verifier_enforces_a_revocation_while_the_clock_precedes_its_expiry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
     let mut node = control_plane(&[Port::Proxy]);
     for number in 0..REVOCATIONS_MAX {

@@ -25,7 +25,7 @@ pub(crate) fn status(cluster: &Cluster, node: usize) -> Status {
 
 #[test]
 fn no_certificate_expires_and_no_limit_is_hit_in_months_of_faults() {
-    effort::on_all_cores(0..effort::of(6, 400), |seed| {
+    effort::on_all_cores(0..effort::of(1, 6, 400), |seed| {
         let cluster = run_with_faults(seed, 120);
         assert!(cluster.ca.issued_for(NAME).len() > 1, "seed {seed} renewed nothing");
     });
@@ -193,12 +193,15 @@ fn a_rate_limited_name_waits_while_other_names_proceed() {
 #[test]
 fn many_names_are_ordered_within_the_limit_of_the_account() {
     let mut cluster = Cluster::new(1, 1, Policy { has_ari: false, ..Policy::default() });
-    (0..effort::of(200, 600))
+    (0..effort::of(200, 200, 600))
         .for_each(|index| cluster.want(&format!("{index}.example"), ChallengeType::Http01));
     cluster.run(20 * MINUTE);
     assert!((140..=170).contains(&cluster.ca.issued.len()), "{}", cluster.ca.issued.len());
     cluster.run(6 * HOUR);
-    assert_eq!((cluster.ca.issued.len(), cluster.ca.limits_hit.len()), (effort::of(200, 600), 0));
+    assert_eq!(
+        (cluster.ca.issued.len(), cluster.ca.limits_hit.len()),
+        (effort::of(200, 200, 600), 0)
+    );
 }
 
 #[test]

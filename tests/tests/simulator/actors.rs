@@ -109,6 +109,7 @@ fn open_loop_requests_start_on_schedule() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn requests_finish_without_corruption_under_faults() {
     let (mut hits, mut outcomes) = (0, BTreeSet::new());
     for number in 0..200 {
@@ -126,7 +127,7 @@ fn requests_finish_without_corruption_under_faults() {
 
 #[test]
 fn requests_end_as_planned_through_a_load_balancer() {
-    for number in 0..100 {
+    for number in 0..pico_sim::effort::of(10, 100, 100) {
         let scene = Scene { balanced: true, ..Scene::new(load(), Calm) };
         let play = scene.play(number);
         check_without_faults(number, &play);
@@ -139,7 +140,7 @@ fn requests_end_as_planned_through_a_load_balancer() {
 
 #[test]
 fn requests_through_a_load_balancer_finish_without_corruption_under_faults() {
-    for number in 0..pico_sim::effort::of(40, 200) {
+    for number in 0..pico_sim::effort::of(4, 40, 200) {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(10)) }.play(number);
         check_with_faults(number, &play);
     }
@@ -167,6 +168,7 @@ fn load_balancer_removes_an_unready_node_after_a_delay_and_restores_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn load_balancer_tries_another_node_after_a_failed_connect() {
     let mut again = 0;
     for number in 0..60 {

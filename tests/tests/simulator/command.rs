@@ -1,5 +1,6 @@
 //! Tests of the `pico-sim` command line, with both text and JSON output.
 
+use pico_sim::effort;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -9,6 +10,16 @@ fn sim(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_test-pico-sim"));
     let output = command.args(arguments).stdin(Stdio::null()).output();
     output.expect("the binary was built for this test")
+}
+
+/// Like [`sim`], for a command that generates cases from seeds. At the default level of effort, it
+/// applies the seeds to a small scenario instead, because a generated case can take seconds.
+fn sim_seeded(arguments: &[&str]) -> Output {
+    if effort::is_quick() {
+        sim(&[arguments, &["--scenario", "calm"]].concat())
+    } else {
+        sim(arguments)
+    }
 }
 
 fn code(output: &Output) -> i32 {
@@ -59,15 +70,15 @@ fn run_without_violations_prints_a_summary_and_exits_with_0() {
 
 #[test]
 fn generated_case_fits_the_requested_duration() {
-    for seed in ["1", "2", "3", "4", "5", "6"] {
-        let output = sim(&["run", "--seed", seed, "--for", "2s"]);
+    for seed in 1..=effort::of(1, 6, 6) {
+        let output = sim(&["run", "--seed", &seed.to_string(), "--for", "2s"]);
         assert_eq!(code(&output), 0, "{output:?}");
     }
 }
 
 #[test]
 fn run_with_json_prints_one_object() {
-    let output = sim(&["run", "--seed", "3", "--faults", "off", "--json"]);
+    let output = sim_seeded(&["run", "--seed", "3", "--faults", "off", "--json"]);
     let objects = json(&output);
     assert_eq!(objects.len(), 1);
     assert_eq!(objects[0]["held"], true);
@@ -78,13 +89,21 @@ fn run_with_json_prints_one_object() {
 #[test]
 fn a_saved_case_replays_to_the_same_hash() {
     let file = temp_file("saved.yaml");
-    let drawn =
-        sim(&["run", "--seed", "4", "--set", "link.loss=0.02", "-o", as_text(&file), "--json"]);
+    let drawn = sim_seeded(&[
+        "run",
+        "--seed",
+        "4",
+        "--set",
+        "link.loss=0.02",
+        "-o",
+        as_text(&file),
+        "--json",
+    ]);
     let replayed = sim(&["replay", as_text(&file), "--json"]);
     let [drawn, replayed] = [drawn, replayed].map(|output| json(&output)[0]["trace"].clone());
     assert!(drawn.as_str().is_some_and(|sum| sum.len() == 16), "{drawn}");
     assert_eq!(drawn, replayed);
-    let other = sim(&["run", "--seed", "5", "--json"]);
+    let other = sim_seeded(&["run", "--seed", "5", "--json"]);
     assert_ne!(json(&other)[0]["trace"], drawn);
 }
 
@@ -118,10 +137,10 @@ fn shrunk_case_violates_the_same_invariant() {
 
 #[test]
 fn swarm_results_do_not_depend_on_the_thread_count() {
-    let (range, count) = pico_sim::effort::of(("0..4", 4), ("0..12", 12));
+    let (range, count) = effort::of(("0..4", 4), ("0..4", 4), ("0..12", 12));
     let swarm = |jobs| {
         let seeds = ["swarm", "--seeds", range, "--json", "--all", "--traces", "--jobs", jobs];
-        json(&sim(&seeds))
+        json(&sim_seeded(&seeds))
     };
     let (one, three) = (swarm("1"), swarm("3"));
     assert_eq!(one, three);
@@ -175,7 +194,7 @@ fn explain_traces_the_request_of_a_violation() {
 #[test]
 fn report_is_a_self_contained_html_page() {
     let page = temp_file("report.html");
-    let output = sim(&["report", "--seed", "6", "-o", as_text(&page), "--json"]);
+    let output = sim_seeded(&["report", "--seed", "6", "-o", as_text(&page), "--json"]);
     assert_eq!(json(&output)[0]["seed"], 6);
     let html = std::fs::read_to_string(&page).expect("the report was written");
     for outside in ["http://", "https://", " src=", "@import", "url("] {
@@ -355,6 +374,7 @@ fn summary_reports_requests_before_during_and_after_a_zone_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn summary_reports_reconnection_time_and_tunnel_distribution() {
     let (stdout, object) = both(&["run", "--scenario", "node-loss"]);
     assert!(stdout.contains("node-1 died at 40.0 s with "), "{stdout}");
@@ -373,6 +393,7 @@ fn summary_reports_reconnection_time_and_tunnel_distribution() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rolling_restart_covers_all_nodes_of_a_resized_cluster() {
     let rolling = ["run", "--scenario", "rolling-nodes", "--nodes", "3", "--for", "4m"];
     let (_, object) = both(&rolling);
@@ -390,6 +411,7 @@ fn summary_omits_latencies_if_there_are_no_requests() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn explanation_shows_the_hops_faults_and_causes_of_a_request() {
     let explain = ["explain", "--scenario", "zone-loss", "--request"];
     // Find a request that was sent just after the zone failed and was retried. Each attempt

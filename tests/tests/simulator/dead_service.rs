@@ -7,6 +7,7 @@ use pico_sim::run::Run;
 use std::collections::BTreeSet;
 
 #[test]
+#[ignore = "slow"]
 fn few_requests_fail_while_one_of_two_services_is_down() {
     let mut failed = 0;
     for (seed, nodes) in (1..=4).flat_map(|seed| [2, 3].map(|nodes| (seed, nodes))) {

@@ -37,6 +37,7 @@ fn browsers_get_every_kind_of_response_while_nodes_fail() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn generated_cases_have_logins() {
     let cases = (0..).map(|seed| Case::swarm(seed, &Swarm::with_faults().of(2)));
     let case = cases.take(500).find(|case| case.shape.has_login()).expect("a case has login");

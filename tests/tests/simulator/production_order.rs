@@ -1,25 +1,10 @@
 //! Simulations with the production driver's scheduler, and with saturated workers.
 
 use crate::simulator::kit::{complete, play, records};
-use pico_sim::case::{Case, Span, Swarm};
+use pico_sim::case::{Case, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
-use pico_sim::{effort, scenario};
-
-fn case(seed: u64) -> Case {
-    let mut swarm = Swarm::with_faults();
-    swarm.most.production_order = true;
-    Case::swarm(seed, &swarm)
-}
-
-#[test]
-fn all_invariants_hold_in_the_production_order() {
-    effort::on_all_cores(0..effort::of(5, 100), |seed| {
-        if let Some(violation) = Run::play(case(seed), Trace::default()).violation() {
-            panic!("seed {seed}: {violation}");
-        }
-    });
-}
+use pico_sim::scenario;
 
 #[test]
 fn the_production_order_is_deterministic_and_differs_from_the_random_order() {
@@ -33,6 +18,7 @@ fn the_production_order_is_deterministic_and_differs_from_the_random_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn saturated_workers_shed_connections_and_lose_no_request() {
     let mut case = scenario::find("overloaded-workers".as_ref()).expect("a built-in scenario");
     (case.load.requests, case.heal) = (200, Span::secs(26));

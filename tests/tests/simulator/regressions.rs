@@ -7,6 +7,16 @@ use pico_sim::run::Run;
 use std::fs;
 use std::path::PathBuf;
 
+/// The cases that take a second or more, which do not run at the default level of effort.
+const SLOW: [&str; 6] = [
+    "close-with-a-full-send-buffer.yaml",
+    "crash-dated-in-the-future.yaml",
+    "link-dialed-under-packet-loss.yaml",
+    "lost-refutation.yaml",
+    "mutual-death.yaml",
+    "slept-through-a-death.yaml",
+];
+
 #[test]
 fn invariants_hold_in_every_regression_case() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../found");
@@ -15,6 +25,9 @@ fn invariants_hold_in_every_regression_case() {
     assert!(files.len() >= 2, "{files:?}");
     effort::on_all_cores(files.into_iter(), |file| {
         let path = file.expect("the directory can be listed").path();
+        if effort::is_quick() && SLOW.iter().any(|name| path.ends_with(name)) {
+            return;
+        }
         let case = Case::load(&path).unwrap_or_else(|error| panic!("{error}"));
         let run = Run::play(case, Trace::default());
         assert!(

@@ -10,9 +10,32 @@ use pico_sim::scenario;
 use std::fs;
 use std::path::PathBuf;
 
+/// The scenarios that run at the default level of effort. They cover different features.
+const SAMPLE: [&str; 13] = [
+    "blocked-link",
+    "certificates",
+    "changing-rules",
+    "hanging-service",
+    "login",
+    "paused-downloads",
+    "rolling-restart",
+    "silent-agent",
+    "single-restart",
+    "stored-revocations",
+    "tcp-ways",
+    "tenants",
+    "zone-loss",
+];
+
 #[test]
 fn every_invariant_holds_in_every_scenario() {
-    effort::on_all_cores(scenario::ALL.iter(), |scenario| {
+    for name in SAMPLE {
+        assert!(scenario::ALL.iter().any(|scenario| scenario.name == name), "no scenario {name}");
+    }
+    let selected = scenario::ALL
+        .iter()
+        .filter(|scenario| !effort::is_quick() || SAMPLE.contains(&scenario.name));
+    effort::on_all_cores(selected, |scenario| {
         let run = Run::play(scenario.case(), Trace::default());
         assert!(
             run.violation().is_none(),

@@ -14,7 +14,7 @@ fn count(run: &Run, ids: impl Fn(u64) -> bool, outcome: &TcpOutcome) -> usize {
 
 #[test]
 fn bytes_arrive_complete_and_in_order_or_the_connection_is_reset() {
-    effort::on_all_cores(0..effort::of(8_u64, 400), |seed| {
+    effort::on_all_cores(0..effort::of(2_u64, 8, 400), |seed| {
         let swarm = if seed % 4 == 0 { Swarm::without_faults() } else { Swarm::with_faults() };
         let mut case = Case::swarm(
             seed,
@@ -80,6 +80,7 @@ fn long_round_trips_do_not_freeze_forwarded_connections() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn udp_sessions_last_while_crowds_fill_the_tables_and_nodes_restart() {
     let run = Run::play(scenario::find(Path::new("udp")).expect("a scenario"), Trace::default());
     assert_eq!(run.violation(), None);

@@ -27,6 +27,7 @@ pico_sim::once!(
     sudo_uses_the_account_and_the_login_of_its_user,
     dry_run_prints_the_steps_of_every_manager_and_changes_nothing,
     a_supervised_agent_keeps_its_password_and_drains,
+    #[ignore = "slow"]
     no_installation_drops_a_restriction_unless_asked,
     a_service_of_an_older_version_keeps_its_password,
     restrictions_that_a_record_lacks_are_kept,

@@ -1,14 +1,54 @@
-//! Checks that randomly generated cases (a swarm) reach every coverage point and invariant.
+//! Checks that randomly generated cases (a swarm) uphold the invariants, are deterministic, and
+//! reach every coverage point.
 
 use pico_sim::case::{Case, Swarm};
 use pico_sim::effort;
 use pico_sim::kernel::Trace;
+use pico_sim::run::Run;
 use pico_sim::scenario;
 use pico_sim::sometimes::{self, Point};
 use std::path::Path;
 use std::sync::Mutex;
 
+/// Asserts that all invariants hold for at most two seeds by default, for every eighth seed in CI,
+/// and for every seed at full effort.
+fn all_hold(swarm: &Swarm, seeds: core::ops::Range<u64>) {
+    let sample = seeds.step_by(effort::of(8, 8, 1)).take(effort::of(2, usize::MAX, usize::MAX));
+    effort::on_all_cores(sample, |seed| {
+        let run = Run::play(Case::swarm(seed, swarm), Trace::default());
+        if let Some(violation) = run.violation() {
+            panic!("seed {seed}: {violation}");
+        }
+    });
+}
+
 #[test]
+fn all_invariants_hold_without_faults() {
+    all_hold(&Swarm::without_faults(), 0..effort::of(1, 80, 200));
+}
+
+#[test]
+fn all_invariants_hold_on_a_single_node_with_faults() {
+    all_hold(&Swarm::with_faults().of(1), 0..300);
+}
+
+/// The coverage test checks the invariants for the seeds below 500.
+#[test]
+fn all_invariants_hold_in_clusters_with_faults() {
+    all_hold(&Swarm::with_faults(), 500..550);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    effort::on_all_cores(0..effort::of(1, 5, 20), |seed| {
+        let case = Case::swarm(seed, &Swarm::with_faults());
+        let sum = || Run::play(case.clone(), Trace::default()).world.trace().sum();
+        assert_eq!(sum(), sum(), "seed {seed}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn swarm_reaches_every_coverage_point_without_violations() {
     // Random seeds only occasionally drain a node while it forwards an upgraded connection to
     // another node. The `rolling-nodes` scenario always does, so run it first.
@@ -43,6 +83,7 @@ fn swarm_reaches_every_coverage_point_without_violations() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn coverage_points_do_not_leak_between_runs() {
     sometimes::note(Point::NotStarted);
     let calm = || Case::swarm(0, &Swarm::without_faults());
