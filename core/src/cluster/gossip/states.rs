@@ -32,7 +32,21 @@ impl Machine {
             // suspicion.
             return self.record_suspicion(member.boot, member.incarnation, member.boot);
         }
+        if member.state == State::Dead && self.may_still_refute(member.boot) {
+            return self.record_suspicion(member.boot, member.incarnation, from.instance);
+        }
         self.merge_member(member);
+    }
+
+    /// Returns whether a live member has been suspected for less than the duration of one probe.
+    ///
+    /// A node that returns from a partition reports healthy members as dead. Accepting that report
+    /// at once would close the links to them.
+    fn may_still_refute(&self, instance: InstanceId) -> bool {
+        let suspicion = self.members.get(instance).and_then(|known| known.suspicion.as_ref());
+        self.members.is_live(instance)
+            && suspicion
+                .is_none_or(|suspicion| suspicion.age(self.now()) < self.settings.pace.probe)
     }
 
     /// Handles a stale claim that a node is alive, meaning that a stored record or tombstone takes

@@ -47,6 +47,11 @@ impl Suspicion {
         self.since = self.since + by;
     }
 
+    /// Returns how long the member has been suspected, without the stalls of this node.
+    pub(super) fn age(&self, now: Instant) -> Duration {
+        now.since(self.since)
+    }
+
     /// Returns the time at which the suspicion expires.
     pub(super) fn expires_at(&self) -> Instant {
         // The timeout while no other node has confirmed the suspicion.
