@@ -1294,6 +1294,23 @@
   find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
   replace: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Normal,
   killed-by: { simulator: run --scenario silent-agent }
+- name: silent-upstream-takes-its-endpoint-offline
+  file: core/src/node/worker/router/mod.rs
+  find: selection.balance(pending, attempt, &ranking, link_rtt, rng)
+  replace: >-
+    selection.balance(pending, attempt, &ranking, link_rtt, rng).filter(|_| {
+    self.routes.upstreams(&pending.endpoint).iter().all(|it| ranking.rank(it.place) != crate::routing::Rank::Silent) })
+  killed-by: { simulator: swarm --seeds 0..20 }
+- name: rumor-of-a-death-is-accepted-at-once
+  file: core/src/cluster/gossip/states.rs
+  find: suspicion.age(self.now()) < self.settings.pace.probe
+  replace: suspicion.age(self.now()) < Duration::ZERO
+  killed-by: { simulator: swarm --scenario ../found/return-from-a-partition.yaml --seeds 0..12 }
+- name: node-exits-when-a-peer-dies
+  file: core/src/node/control_plane/membership/cluster.rs
+  find: events.push(Event::MemberChanged(member));
+  replace: "events.push(if member.state == State::Dead { Event::DuplicateId } else { Event::MemberChanged(member) });"
+  killed-by: { simulator: swarm --seeds 0..20 }
 - name: silence-is-not-gossiped
   file: core/src/node/control_plane/routing/table.rs
   find: has_silent.then_some(responsive)

@@ -14,3 +14,4 @@ load:
 heal: 90s
 faults:
   - { fault: weather, from: node-0, to: node-1, both: true, at: 10s, lasts: 60s, link: { loss: 0.5, latency: 200ms } }
+expect: { failed: 4, median: 30ms, p99: 1s, max: 30s }

@@ -20,3 +20,4 @@ warm-up: 10s
 heal: 66s
 faults:
   - { fault: cut, from: node-0, to: node-1, both: true, only: streams, at: 14s, lasts: 46s }
+expect: { failed: 102, median: 500ms, p99: 25s, max: 25s }

@@ -11,3 +11,4 @@ load:
   kinds: [slow-writer, slow-reader, upgrade, expects, interim, early]
 heal: 30s
 faults: []
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

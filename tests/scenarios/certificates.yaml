@@ -9,3 +9,4 @@ heal: 52s
 faults:
   - { fault: power-loss, who: node-0, at: 11s, back: 30s }
   - { fault: cut, from: node-1, to: ca, both: true, at: 25s, lasts: 15s }
+expect: { failed: 106, median: 50ms, p99: 12s, max: 60s }

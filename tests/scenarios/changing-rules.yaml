@@ -11,3 +11,4 @@ warm-up: 5s
 heal: 20s
 faults:
   - { fault: stop, who: node-1, at: 9s, back: 1s }
+expect: { failed: 233, median: 30ms, p99: 500ms, max: 750ms }

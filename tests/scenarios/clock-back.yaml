@@ -15,3 +15,4 @@ heal: 60s
 faults:
   - { fault: clock-back, who: node-1, at: 10s, by: 1year }
   - { fault: crash, who: node-1, at: 12s, back: 1s }
+expect: { failed: 3, median: 30ms, p99: 500ms, max: 500ms }

@@ -16,3 +16,4 @@ load:
 heal: 60s
 faults:
   - { fault: crash, who: nodes, at: 30s, back: 2s }
+expect: { failed: 25, median: 30ms, p99: 500ms, max: 750ms }

@@ -15,3 +15,4 @@ heal: 150s
 faults:
   - { fault: cut, from: nodes, to: nodes, both: true, only: datagrams, at: 10s, lasts: 2m }
   - { fault: stop, who: agent-1, at: 60s, back: 5s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

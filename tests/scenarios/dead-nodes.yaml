@@ -17,3 +17,4 @@ faults:
   - { fault: cut, from: node-5, to: nodes, both: true, at: 10s, lasts: 60s }
   - { fault: crash, who: node-3, at: 12s }
   - { fault: power-loss, who: node-4, at: 14s }
+expect: { failed: 84, median: 30ms, p99: 15s, max: 160s }

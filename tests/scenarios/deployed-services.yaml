@@ -18,3 +18,4 @@ heal: 36s
 faults:
   - { fault: crash, who: service-0, at: 14s, back: 7s }
   - { fault: crash, who: service-1, at: 23s, back: 7s }
+expect: { failed: 4, median: 75ms, p99: 1s, max: 2s }

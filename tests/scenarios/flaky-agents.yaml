@@ -18,3 +18,4 @@ faults:
   - { fault: crash, who: agent-1, at: 40s, back: 3s, renamed: true }
   - { fault: crash, who: agents, at: 60s, back: 2s }
   - { fault: crash, who: agent-2, at: 75s, back: 20s }
+expect: { failed: 29, median: 30ms, p99: 500ms, max: 750ms }

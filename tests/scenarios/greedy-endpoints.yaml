@@ -18,3 +18,4 @@ load:
   greedy-endpoints: 2
 warm-up: 15s
 heal: 40s
+expect: { failed: 0, median: 50ms, p99: 500ms, max: 500ms }

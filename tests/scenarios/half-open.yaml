@@ -15,3 +15,4 @@ faults:
   - { fault: stall, who: agent-0, dial: 0, way: down, byte: 5000 }
   - { fault: stall, who: agent-1, dial: 0, way: up, byte: 20000 }
   - { fault: cut, from: agents, to: nodes, both: true, at: 60s, lasts: 40s }
+expect: { failed: 423, median: 20ms, p99: 25s, max: 25s }

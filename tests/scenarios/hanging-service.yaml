@@ -17,3 +17,4 @@ heal: 70s
 faults:
   - { fault: pause, who: service-0, at: 14s, lasts: 42s }
   - { fault: crash, who: node-2, at: 57s, back: 8s, renamed: true }
+expect: { failed: 24, median: 300ms, p99: 35s, max: 35s }

@@ -9,3 +9,4 @@ faults:
   - { fault: sick, who: service-0, at: 30s, lasts: 20s }
   - { fault: crash, who: service-1, at: 60s, back: 12s }
   - { fault: sick, who: services, at: 80s, lasts: 15s }
+expect: { failed: 133, median: 10ms, p99: 500ms, max: 750ms }

@@ -20,3 +20,4 @@ faults:
   - { fault: crash, who: service-0, at: 28s, back: 1s }
   - { fault: reset, who: client-0, dial: 3, way: down, byte: 100000 }
   - { fault: reset, who: agent-1, dial: 0, way: up, byte: 2000000 }
+expect: { failed: 9, median: 100ms, p99: 3s, max: 4s }

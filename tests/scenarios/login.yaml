@@ -16,3 +16,4 @@ faults:
   - { fault: wrong-date, who: node-1, at: 14s, lasts: 30s, by: 3s }
   - { fault: cut, from: node-2, to: nodes, both: true, at: 25s, lasts: 25s }
   - { fault: power-loss, who: nodes, at: 70s, back: 2s }
+expect: { failed: 6, median: 75ms, p99: 6s, max: 20s }

@@ -15,3 +15,4 @@ load:
 heal: 60s
 faults:
   - { fault: intruder, who: nodes, how: future, at: 5s, lasts: 50s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

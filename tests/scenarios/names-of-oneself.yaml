@@ -15,3 +15,4 @@ load:
 heal: 2m
 faults:
   - { fault: names, who: nodes, at: 0s, lasts: 1m, answer: own }
+expect: { failed: 159, median: 30ms, p99: 500ms, max: 500ms }

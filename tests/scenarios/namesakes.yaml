@@ -14,3 +14,4 @@ load:
 heal: 90s
 faults:
   - { fault: namesake, who: node-3, of: node-1, at: 20s, lasts: 40s }
+expect: { failed: 5, median: 30ms, p99: 500ms, max: 500ms }

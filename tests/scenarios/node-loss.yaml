@@ -15,3 +15,4 @@ warm-up: 5s
 heal: 2m
 faults:
   - { fault: crash, who: node-1, at: 40s, back: 1m }
+expect: { failed: 3, median: 20ms, p99: 500ms, max: 750ms }

@@ -15,3 +15,4 @@ heal: 90s
 warm-up: 35s
 faults:
   - { fault: stop, who: agent-0, at: 50s, back: 10s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

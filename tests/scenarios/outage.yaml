@@ -12,3 +12,4 @@ warm-up: 5s
 heal: 125s
 faults:
   - { fault: cut, from: agents, to: nodes, both: true, at: 26s, lasts: 90s }
+expect: { failed: 98, median: 500ms, p99: 25s, max: 25s }

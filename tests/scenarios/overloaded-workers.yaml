@@ -15,3 +15,4 @@ warm-up: 15s
 heal: 70s
 faults:
   - { fault: overload, who: nodes, at: 20s, lasts: 40s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

@@ -22,3 +22,4 @@ load:
   paused-endpoints: 1
 warm-up: 15s
 heal: 40s
+expect: { failed: 0, median: 500ms, p99: 750ms, max: 1s }

@@ -21,3 +21,4 @@ faults:
   - { fault: renewal, who: node-1, at: 20s }
   - { fault: stop, who: node-0, at: 25s, back: 1s }
   - { fault: renewal, who: nodes, at: 40s }
+expect: { failed: 0, median: 50ms, p99: 500ms, max: 750ms }

@@ -7,3 +7,4 @@ warm-up: 5s
 heal: 36s
 faults:
   - { fault: sick, who: service-0, at: 9s, lasts: 21s }
+expect: { failed: 21, median: 10ms, p99: 10ms, max: 15ms }

@@ -16,3 +16,4 @@ heal: 30s
 warm-up: 11s
 faults:
   - { fault: crash, who: service-0, at: 16s, back: 2s }
+expect: { failed: 5, median: 75ms, p99: 3s, max: 3s }

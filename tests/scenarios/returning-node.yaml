@@ -16,3 +16,4 @@ warm-up: 16s
 heal: 3m
 faults:
   - { fault: stop, who: node-1, at: 30s, back: 1s }
+expect: { failed: 0, median: 50ms, p99: 500ms, max: 500ms }

@@ -17,3 +17,4 @@ warm-up: 10s
 heal: 2m
 faults:
   - { fault: revoke, who: agent-1, at: 30s, back: 30s }
+expect: { failed: 220, median: 30ms, p99: 500ms, max: 750ms }

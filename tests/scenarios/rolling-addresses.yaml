@@ -7,3 +7,4 @@ warm-up: 10s
 heal: 80s
 faults:
   - { fault: stop, who: nodes, at: 15s, back: 5s, apart: 12s }
+expect: { failed: 6, median: 30ms, p99: 500ms, max: 500ms }

@@ -16,3 +16,4 @@ warm-up: 16s
 heal: 5m
 faults:
   - { fault: stop, who: nodes, at: 40s, back: 1s, apart: 50s }
+expect: { failed: 0, median: 50ms, p99: 500ms, max: 750ms }

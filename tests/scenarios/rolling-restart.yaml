@@ -14,3 +14,4 @@ faults:
   - { fault: stop, who: agent-0, at: 10s, back: 1s }
   - { fault: stop, who: agent-1, at: 45s, back: 1s }
   - { fault: stop, who: agent-2, at: 80s, back: 1s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 750ms }

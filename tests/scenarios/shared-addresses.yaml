@@ -15,3 +15,4 @@ heal: 90s
 faults:
   - { fault: recycled, who: node-1, at: 10s, lasts: 50s }
   - { fault: recycled, who: node-2, at: 20s, lasts: 50s }
+expect: { failed: 4, median: 30ms, p99: 500ms, max: 750ms }

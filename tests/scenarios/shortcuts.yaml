@@ -19,3 +19,4 @@ warm-up: 10s
 heal: 3m
 faults:
   - { fault: stop, who: nodes, at: 40s, back: 1s, apart: 40s }
+expect: { failed: 3, median: 30ms, p99: 500ms, max: 500ms }

@@ -8,3 +8,4 @@ heal: 110s
 faults:
   - { fault: sick, who: service-0, at: 20s, lasts: 20s }
   - { fault: power-loss, who: service-0, at: 60s, back: 35s }
+expect: { failed: 100, median: 15ms, p99: 500ms, max: 35s }

@@ -7,3 +7,4 @@ warm-up: 15s
 heal: 32s
 faults:
   - { fault: pause, who: agent-0, at: 19s, lasts: 8s }
+expect: { failed: 0, median: 30ms, p99: 10s, max: 10s }

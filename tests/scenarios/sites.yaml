@@ -13,3 +13,4 @@ warm-up: 12s
 heal: 200s
 faults:
   - { fault: cut, from: node-2, to: nodes, both: true, at: 40s, lasts: 35s }
+expect: { failed: 4, median: 50ms, p99: 500ms, max: 500ms }

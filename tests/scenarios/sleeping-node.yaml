@@ -14,3 +14,4 @@ load:
 heal: 90s
 faults:
   - { fault: pause, who: node-2, at: 20s, lasts: 20s }
+expect: { failed: 5, median: 20ms, p99: 15s, max: 25s }

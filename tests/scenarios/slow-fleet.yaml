@@ -7,3 +7,4 @@ warm-up: 25s
 heal: 90s
 faults:
   - { fault: stop, who: nodes, at: 31s, back: 1s, apart: 25s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

@@ -10,6 +10,7 @@ link:
   loss: 0.02
   burst: 10
   rate: 200000
+  window: 65536
 load:
   requests: 120
   every: 500ms
@@ -17,3 +18,4 @@ load:
   kinds: [upgrade, early, interim]
 heal: 1m
 faults: []
+expect: { failed: 0, median: 2s, p99: 4s, max: 5s }

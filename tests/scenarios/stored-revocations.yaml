@@ -28,3 +28,4 @@ faults:
   - { fault: disk, who: nodes, how: slow, at: 89s, lasts: 5s }
   - { fault: power-loss, who: nodes, at: 110s, back: 2s }
   - { fault: disk, who: nodes, how: errors, at: 113s, lasts: 20s }
+expect: { failed: 15, median: 30ms, p99: 12s, max: 30s }

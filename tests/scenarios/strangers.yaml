@@ -17,3 +17,4 @@ faults:
   - { fault: intruder, who: nodes, how: garbage, at: 5s, lasts: 60s }
   - { fault: intruder, who: nodes, how: stranger, at: 5s, lasts: 60s }
   - { fault: intruder, who: nodes, how: mirror, at: 5s, lasts: 60s }
+expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

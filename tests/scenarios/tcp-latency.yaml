@@ -7,6 +7,8 @@ shape:
   tcp: true
   tcp-ways: [websocket]
   forwarders: true
+link:
+  window: 65536
 load:
   requests: 184
   every: 1s
@@ -15,3 +17,4 @@ warm-up: 1s
 heal: 93s
 faults:
   - { fault: weather, from: agents, to: nodes, both: true, at: 8s, lasts: 80s, link: { latency: 3s } }
+expect: { failed: 0, median: 8s, p99: 8s, max: 8s }

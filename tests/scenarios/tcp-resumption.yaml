@@ -19,3 +19,4 @@ faults:
   - { fault: power-loss, who: node-2, at: 80s, back: 20s }
   - { fault: pause, who: agent-0, at: 105s, lasts: 90s }
   - { fault: cut, from: clients, to: nodes, both: true, at: 110s, lasts: 70s }
+expect: { failed: 30, median: 75ms, p99: 6s, max: 6s }

@@ -11,3 +11,4 @@ shape:
 load: { requests: 120, every: 250ms, body-bytes: 200000, kinds: [unauthorized] }
 warm-up: 5s
 heal: 20s
+expect: { failed: 123, median: 10ms, p99: 300ms, max: 500ms }

@@ -15,3 +15,4 @@ faults:
   - { fault: crash, who: node-1, at: 10s, back: 5s }
   - { fault: stop, who: agent-0, at: 20s, back: 2s }
   - { fault: power-loss, who: service-1, at: 25s, back: 5s }
+expect: { failed: 22, median: 10ms, p99: 6s, max: 6s }

@@ -20,3 +20,4 @@ faults:
   - { fault: cut, from: node-1, to: nodes, both: true, at: 25s, lasts: 25s }
   - { fault: crash, who: node-2, at: 60s, back: 15s }
   - { fault: power-loss, who: nodes, at: 85s, back: 2s }
+expect: { failed: 13, median: 30ms, p99: 25s, max: 25s }

@@ -12,3 +12,4 @@ load:
 heal: 1m
 faults:
   - { fault: crash, who: node-0, at: 20s, back: 10s }
+expect: { failed: 253, median: 30ms, p99: 1500ms, max: 3s }

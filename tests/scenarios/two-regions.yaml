@@ -9,3 +9,4 @@ warm-up: 20s
 heal: 48s
 faults:
   - { fault: stop, who: agent-0, at: 36s, back: 6s }
+expect: { failed: 0, median: 300ms, p99: 1s, max: 1s }

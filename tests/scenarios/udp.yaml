@@ -15,3 +15,4 @@ faults:
   - { fault: crash, who: node-1, at: 30s, back: 5s }
   - { fault: stop, who: node-0, at: 60s, back: 2s }
   - { fault: stop, who: node-2, at: 100s, back: 2s }
+expect: { failed: 4, median: 50ms, p99: 500ms, max: 500ms }

@@ -13,3 +13,4 @@ faults:
   - { fault: crash, who: node-0, at: 60s, back: 30s }
   - { fault: crash, who: node-1, at: 100s, back: 10s }
   - { fault: crash, who: node-2, at: 145s, back: 10s }
+expect: { failed: 113, median: 500ms, p99: 20s, max: 25s }

@@ -17,3 +17,4 @@ heal: 2m
 faults:
   - { fault: wrong-date, who: agents, at: 20s, lasts: 30s, by: 3years }
   - { fault: reset, who: agent-0, dial: 0, way: down, byte: 60000 }
+expect: { failed: 3, median: 30ms, p99: 500ms, max: 500ms }

@@ -21,12 +21,17 @@ impl Scenario {
     }
 }
 
+/// Returns the built-in scenario called `name`.
+pub fn built_in(name: &Path) -> Option<&'static Scenario> {
+    ALL.iter().find(|scenario| name == Path::new(scenario.name))
+}
+
 /// Returns the built-in scenario called `name`, or else loads the case file at that path.
 ///
 /// # Errors
 /// Fails if neither exists, or if the file does not contain a valid case.
 pub fn find(name: &Path) -> Result<Case, CaseError> {
-    if let Some(scenario) = ALL.iter().find(|scenario| name == Path::new(scenario.name)) {
+    if let Some(scenario) = built_in(name) {
         return Ok(scenario.case());
     }
     if name.components().count() == 1 && name.extension().is_none() && !name.exists() {

@@ -60,7 +60,7 @@ impl Addresses {
 }
 
 /// Timeout for a DNS lookup, and for a connection attempt to one address.
-pub(super) const CONNECT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT: Duration = Duration::from_secs(10);
 
 /// The shorter connect timeout for an address that recently timed out.
 const CONNECT_AFTER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -27,6 +27,7 @@ mod visitor;
 pub mod wire;
 mod workload;
 
+pub(crate) use addresses::CONNECT;
 pub use balancer::{Backend, Balancer, ProxiedConn};
 pub use browser::{Browser, Browsers, PageLoad, Step};
 pub use client::{Client, GIVE_UP};

@@ -134,7 +134,10 @@ impl Plan {
     /// endpoints from which the target is chosen.
     pub fn of(seed: &Seed, id: u64, load: &Load, endpoints: usize) -> Self {
         let seed = seed.fork_at("plan", id);
-        let mut plan = Self::plain(&seed, id, load.body_bytes, endpoints);
+        let is_small = id < load.requests
+            && seed.fork("small").into_rng().chance(load.small.millionths(), 1_000_000);
+        let body_bytes = if is_small { load.body_bytes.min(SMALL_BODY) } else { load.body_bytes };
+        let mut plan = Self::plain(&seed, id, body_bytes, endpoints);
         if plan.endpoint < load.greedy_endpoints {
             plan.kinds.insert(Kind::ServiceHangs);
             return plan;
@@ -144,7 +147,7 @@ impl Plan {
             return plan;
         }
         // If the load enables no special behavior, every request is plain and none has to be drawn.
-        if load.kinds.is_empty() {
+        if is_small || load.kinds.is_empty() {
             return plan;
         }
         let drawn =
@@ -401,3 +404,6 @@ fn slow(rng: &mut Rng, len: usize) -> Pace {
     let pause = rng.span(Duration::ZERO, Duration::from_millis(most));
     Pace::new((len / (1 + rng.index(20))).max(1), pause)
 }
+
+/// The largest body of a small request.
+const SMALL_BODY: usize = 500;

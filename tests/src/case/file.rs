@@ -158,6 +158,11 @@ impl Case {
         if shape.acme && shape.nodes > 1 && !shape.keys {
             return Err("shape.acme requires shape.keys in a cluster".into());
         }
+        if self.expect.has_bounds()
+            && (shape.gossip_only || self.load.requests + self.load.late == 0)
+        {
+            return Err("expect needs a load, but the case has no requests".into());
+        }
         if self.heal < self.warm_up {
             return Err("heal must not be earlier than warm-up".into());
         }

@@ -1,6 +1,6 @@
 //! The workload that simulated clients generate.
 
-use super::Span;
+use super::{Chance, Span};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -21,6 +21,9 @@ pub struct Load {
     pub every: Span,
     /// The maximum body size in bytes.
     pub body_bytes: usize,
+    /// The share of the requests in the fault phase that are plain and have bodies of at most 500
+    /// bytes, whatever `kinds` and `body-bytes` allow. Such requests are cheap to simulate.
+    pub small: Chance,
     /// The special behaviors that requests may have. Plain requests are always included.
     pub kinds: BTreeSet<Kind>,
     /// The number of greedy endpoints, starting with endpoint 0. Their services never respond, so
@@ -123,6 +126,7 @@ impl Default for Load {
             only: BTreeSet::new(),
             every: Span::default(),
             body_bytes: 200_000,
+            small: Chance::NEVER,
             kinds: Kind::ALL.into_iter().collect(),
             greedy_endpoints: 0,
             paused_endpoints: 0,

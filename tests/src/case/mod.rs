@@ -5,6 +5,7 @@
 //! invariant.
 
 mod access;
+mod expect;
 mod fault;
 mod file;
 mod link;
@@ -14,6 +15,7 @@ mod span;
 mod swarm;
 
 pub use access::{QUOTAS, TcpWay};
+pub use expect::Expect;
 pub use fault::{Answer, DiskFault, Fault, Intrusion, Traffic, Way};
 pub use file::CaseError;
 pub use link::{Chance, Link};
@@ -46,6 +48,8 @@ pub struct Case {
     pub patience: Span,
     /// The faults to inject.
     pub faults: Vec<Fault>,
+    /// The bounds that the results of the load must meet.
+    pub expect: Expect,
 }
 
 impl Default for Case {
@@ -59,6 +63,7 @@ impl Default for Case {
             heal: Span::secs(60),
             patience: Span::secs(300),
             faults: Vec::new(),
+            expect: Expect::default(),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Invariant 46: a response without a warning is true on every known node.
 
-use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions, gossipers, managed};
+use super::{
+    Excuse, Invariant, InvariantChecker, Violation, disruptions, gossipers, managed, running,
+};
 use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::kernel::MachineId;
@@ -73,10 +75,15 @@ impl Checker {
     }
 
     /// Returns the running nodes that must have acknowledged a request to `origin`. A node that
-    /// shuts down may have left the cluster.
+    /// shuts down may have left the cluster, and a namesake replaces a node as a member.
     fn known_nodes<'a>(&self, run: &'a Run, origin: &Instance, query: &Query) -> Vec<&'a Instance> {
         let mut nodes = gossipers::running(run);
-        nodes.retain(|it| it.stop_requested.is_none() && self.knew(run, origin, it, query.began));
+        let has_namesake = |node: &Instance| running::namesakes(run, node).next().is_some();
+        nodes.retain(|node| {
+            node.stop_requested.is_none()
+                && !has_namesake(node)
+                && self.knew(run, origin, node, query.began)
+        });
         nodes
     }
 

@@ -29,10 +29,13 @@ impl InvariantChecker for Checker {
         for request in self.new.requests(run) {
             *self.ended.entry(request.record.id).or_default() += 1;
             let excuse = request.excuse(run);
-            run.verdicts.count_request(excuse, run.is_before_heal(request.record.began));
-            if run.verdicts.is_violation(request.has_failed(run), excuse)
-                || !is_clean(run, &request)
-            {
+            let has_failed = request.has_failed(run);
+            run.verdicts.count_request(
+                has_failed,
+                excuse,
+                run.is_before_heal(request.record.began),
+            );
+            if run.verdicts.is_violation(has_failed, excuse) || !is_clean(run, &request) {
                 return Err(request.violation(self, run));
             }
         }
@@ -55,8 +58,8 @@ impl InvariantChecker for Checker {
 
 /// Returns whether a request has ended in a way that is permitted even for a request that may fail.
 fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
-    let FinishedRequest { machine, record, plan, dependencies } = request;
-    let is_disrupted = || dependencies.excuse(run).is_some();
+    let FinishedRequest { machine, record, plan, path } = request;
+    let is_disrupted = || path.excuse(run, request.failure(run)).is_some();
     match &record.outcome {
         Outcome::Complete { .. } => true,
         Outcome::Error { status: 503, code } if code == crate::actors::SICK => is_disrupted(),
@@ -70,7 +73,7 @@ fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
                 || request.has_lost_close_race(run)
                 || is_disrupted()
         }
-        Outcome::Unreachable => request.has_dead_connection(run) || is_disrupted(),
+        Outcome::Unreachable => is_disrupted(),
         // An HTTP/2 client keeps reconnecting to a load balancer without nodes.
         Outcome::Silence if record.to.is_none() => is_disrupted(),
         // A client can time out only if Pico had no way to notify it.

@@ -4,20 +4,16 @@ use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, disruptions}
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Kind, Member, Role};
 use crate::explain::describe;
-use crate::kernel::MachineId;
-use crate::run::{Run, Tunnels};
+use crate::run::Run;
 use core::time::Duration;
 use http::Method;
 use pico_core::Reason;
-use std::collections::BTreeMap;
 
 /// Checks which requests reach services, which are rejected, and which agents keep their tunnels.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     arrivals: Cursor,
     records: Cursor,
-    read: usize,
-    tunnels: BTreeMap<MachineId, Tunnels>,
 }
 
 impl InvariantChecker for Checker {
@@ -71,12 +67,7 @@ impl InvariantChecker for Checker {
 
 impl Checker {
     /// Checks that no agent keeps a tunnel after its token was revoked.
-    fn check_revocations(&mut self, run: &Run) -> Result<(), Violation> {
-        let log_events = run.world.log_events();
-        for (_, machine, event) in log_events.get(self.read..).unwrap_or_default() {
-            self.tunnels.entry(*machine).or_default().apply(event);
-        }
-        self.read = log_events.len();
+    fn check_revocations(&self, run: &Run) -> Result<(), Violation> {
         let now = run.world.now();
         let confirmations = run.confirmations();
         for ended in run.revocations().iter().filter(|one| now < one.until) {
@@ -106,7 +97,7 @@ impl Checker {
                 && run.covers(&confirmation.revocations[0], ended.who);
             let Some(agent) = run.instances.current(ended.who).filter(|_| is_due) else { continue };
             let machine = agent.machines[0];
-            if self.tunnels.get(&machine).is_some_and(Tunnels::is_online) {
+            if run.open_tunnels(agent, now).next().is_some() {
                 let detail =
                     format!("{} still has a tunnel after its token was revoked", ended.who.name());
                 return Err(self.violation(run, detail).by(machine));

@@ -1,23 +1,22 @@
 //! Invariant 43: a silent agent or link stops getting calls while a healthy route exists.
 
-use super::dependencies::{has_splices, replicas_of};
+use super::disruptions::earlier;
+use super::routes::{Destination, UNDISTURBED};
 use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections};
 use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
-use crate::run::{Phase, Run};
+use crate::run::{Phase, Run, Tunnel};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
-use std::collections::{BTreeMap, BTreeSet};
+use pico_core::event::{EjectionCause, Event};
+use std::collections::BTreeMap;
 
 /// Checks the requests and connections in runs whose only fault is one silence.
 ///
 /// The checker sees only what clients and services see. A call that a silent peer has swallowed
 /// either fails, or reaches a service after a timeout.
 #[derive(Debug, Default)]
-pub(super) struct Checker {
-    /// The agents and nodes that had a tunnel between them when the silence began.
-    tunnels: BTreeSet<(usize, Member)>,
-}
+pub(super) struct Checker;
 
 /// Hosts that do not receive each other's packets for a while, without any error.
 #[derive(Debug)]
@@ -50,15 +49,10 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let Some(silence) = Silence::of(&run.case).filter(|_| !has_splices(run)) else {
-            return Ok(());
-        };
-        if run.world.now() < silence.period.start {
-            self.tunnels = run.tunnel_history.open_tunnels().collect();
-        }
         if run.phase != Phase::Idle {
             return Ok(());
         }
+        let Some(silence) = Silence::of(&run.case) else { return Ok(()) };
         let mut calls = requests(run);
         calls.extend(streams(run));
         calls.retain(|call| {
@@ -67,7 +61,7 @@ impl InvariantChecker for Checker {
         calls.sort_by_key(|call| call.began);
         let mut first_losses = BTreeMap::new();
         for call in calls {
-            if !run.verdicts.judge_unless(self.excuse(run, &silence, &call)) || !call.is_lost {
+            if !run.verdicts.judge_unless(excuse(run, &silence, &call)) || !call.is_lost {
                 continue;
             }
             // Nodes share what they know about agents, but each node has its own links.
@@ -82,32 +76,38 @@ impl InvariantChecker for Checker {
                     silence.host.name(),
                 );
                 let violation = self.violation(run, detail).at(call.began);
-                return Err(violation.seen(format_args!("{call:?}, {silence:?}, {self:?}")));
+                return Err(violation.seen(format_args!("{call:?}, {silence:?}")));
             }
         }
         Ok(())
     }
 }
 
-impl Checker {
-    /// Returns why a call may be lost, or `None` if it has a route that the silence does not affect.
-    fn excuse(&self, run: &Run, silence: &Silence, call: &Call) -> Option<Excuse> {
-        let before = Instant::ZERO + silence.period.start.since(Instant::ZERO + SETTLED);
-        if !run.recoveries.was_connected(&run.work.endpoints[call.endpoint], before, before) {
-            return Some(Excuse::Starting);
-        }
-        let reaches = |node| match call.entry {
-            Some(entry) => !silence.separates(entry, node) && !silence.is_frozen(entry),
-            None => silence.host.role != Role::Node,
-        };
-        let replicas = replicas_of(run, call.endpoint);
-        let is_healthy = |&(agent, node): &(usize, Member)| {
-            replicas.contains(&agent)
-                && reaches(node)
-                && !silence.separates(Member { role: Role::Agent, at: agent }, node)
-        };
-        Excuse::Network.when(!self.tunnels.iter().any(is_healthy))
+/// Returns why a call may be lost, or `None` if it has a route that the silence does not affect.
+fn excuse(run: &Run, silence: &Silence, call: &Call) -> Option<Excuse> {
+    let destination = Destination::of_load(run, call.endpoint);
+    let before = earlier(silence.period.start, UNDISTURBED);
+    if !destination.was_reachable(run, before) {
+        return Some(Excuse::Starting);
     }
+    // A silent upstream is preferred to one that has responded with many errors in a row.
+    let ejects = |(at, _, event): &(Instant, _, Event)| {
+        matches!(event, Event::UpstreamEjected { cause: EjectionCause::Errors, .. })
+            && (before..call.began + DELAY_MAX).contains(at)
+    };
+    if call.is_lost && run.world.host_events().iter().any(ejects) {
+        return Some(Excuse::SickService);
+    }
+    let reaches = |node| match call.entry {
+        Some(entry) => !silence.separates(entry, node) && !silence.is_frozen(entry),
+        None => silence.host.role != Role::Node,
+    };
+    let is_healthy = |tunnel: &Tunnel| {
+        let node = run.node_of(tunnel).member;
+        reaches(node) && !silence.separates(tunnel.agent, node)
+    };
+    let mut tunnels = destination.agents(run).flat_map(|agent| run.open_tunnels(agent, before));
+    Excuse::Network.when(!tunnels.any(is_healthy))
 }
 
 impl Silence {
@@ -119,6 +119,7 @@ impl Silence {
         let is_calm = case.link.loss == Chance::NEVER
             && case.link.rate == 0
             && shape.quotas.is_empty()
+            && !(1..=case.load.requests).contains(&shape.shortcut_requests.into())
             && !shape.init
             && !shape.balancer
             && !shape.gossip_only;
@@ -175,7 +176,7 @@ fn requests(run: &Run) -> Vec<Call> {
             calls.push(Call {
                 id: record.id,
                 endpoint: request.plan.endpoint,
-                entry: request.dependencies.entry,
+                entry: request.path.entry(run).map(|node| node.member),
                 began: record.began,
                 is_lost: request.has_failed(run) || waited > request.plan.think + DELAY_MAX,
             });
@@ -193,7 +194,7 @@ fn streams(run: &Run) -> Vec<Call> {
             calls.push(Call {
                 id: client.id,
                 endpoint: run.tcp_plans().of(client.id).endpoint,
-                entry: connection.dependencies.entry,
+                entry: connection.path.pinned,
                 began: client.began,
                 is_lost: match connection.service {
                     Some((_, service)) => service.began.since(client.began) > DELAY_MAX,
@@ -210,5 +211,3 @@ const AVOIDANCE: Duration = Duration::from_secs(2);
 /// The longest delay of a call that no silent peer has swallowed. It includes an attempt to open a
 /// new link, which times out after 1 s.
 const DELAY_MAX: Duration = Duration::from_millis(2_500);
-/// How long before the silence the endpoint must have been fully connected.
-const SETTLED: Duration = Duration::from_millis(500);

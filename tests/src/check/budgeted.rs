@@ -1,7 +1,7 @@
 //! Invariant 45: a process stays within its memory limit, and prefers small windows to resets.
 
 use super::requests::FinishedRequest;
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Excuse, Invariant, InvariantChecker, KnownFailure, Violation};
 use crate::actors::Outcome;
 use crate::case::Role;
 use crate::run::Run;
@@ -50,15 +50,19 @@ impl InvariantChecker for Checker {
     }
 }
 
-/// Returns why a paused download may fail because of the other downloads of its endpoint.
+/// Returns why a request may fail because of the memory that paused downloads hold.
 pub(super) fn excuse(run: &Run, request: &FinishedRequest<'_>) -> Option<Excuse> {
     let shape = &run.case.shape;
+    let is_overloaded = matches!(&request.record.outcome,
+        Outcome::Error { status: 503, code } if code == "overloaded" || code.is_empty());
     if !run.case.load.has_paused_downloads(request.plan.endpoint) {
-        return None;
+        // The vendor's first tenant owns all endpoints of the load.
+        let shares_memory =
+            shape.tenants && shape.memory_limit > 0 && run.case.load.paused_endpoints > 0;
+        return Excuse::Known(KnownFailure::TenantFairness).when(shares_memory && is_overloaded);
     }
     // The downloads can occupy all streams of their tunnels.
-    if matches!(&request.record.outcome, Outcome::Error { status: 503, code } if code == "overloaded")
-    {
+    if is_overloaded {
         return Some(Excuse::PlannedFailure);
     }
     // A download whose response has arrived completely needs no stream, so only the clients limit

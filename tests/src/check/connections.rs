@@ -1,44 +1,50 @@
 //! What the invariants require of the TCP connections of the load.
 
 use super::Excuse;
-use super::dependencies::{Dependencies, replicas_of};
+use super::path::{Failure, Path};
+use super::routes::Destination;
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::{Member, Role};
 use crate::run::Run;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 /// A connection that has ended, as both of its ends have recorded it.
 #[derive(Debug)]
 pub(super) struct FinishedConnection<'a> {
     pub(super) client: &'a TcpRecord,
     pub(super) service: Option<(Member, &'a TcpRecord)>,
-    pub(super) dependencies: Dependencies,
+    pub(super) path: Path,
 }
 
 /// Returns all connections that have ended.
 pub(super) fn all(run: &Run) -> Vec<FinishedConnection<'_>> {
-    let records = |role| {
-        run.tcp_peers(role)
-            .flat_map(|(host, peer)| peer.records().iter().map(move |record| (host, record)))
-    };
+    let services = run.tcp_peers(Role::Service);
+    let records =
+        services.flat_map(|(host, peer)| peer.records().iter().map(move |it| (it.id, (host, it))));
+    let services: BTreeMap<_, _> = records.collect();
     let mut all = Vec::new();
-    for (host, client) in records(Role::Client) {
-        let service = records(Role::Service).find(|(_, record)| record.id == client.id);
+    for (host, machine, client) in run.tcp_client_records() {
+        let service = services.get(&client.id).copied();
         let endpoint = run.tcp_plans().of(client.id).endpoint;
         let mut nodes = (0..run.case.shape.nodes).map(|at| Member { role: Role::Node, at });
-        let dependencies = Dependencies {
+        let mut path = Path {
             client: host,
-            entry: nodes.find(|node| Some(node.ip()) == client.to),
-            endpoint: run.work.endpoints[endpoint].clone(),
-            replicas: match service {
-                Some((service, _)) => vec![service.at],
-                None => replicas_of(run, endpoint),
-            },
+            sockets: vec![(machine, client.conn)],
+            pinned: nodes.find(|node| Some(node.ip()) == client.to),
+            destination: Destination::of_load(run, endpoint),
+            request: None,
+            is_answered: false,
             began: client.began,
-            answered: client.decided,
+            decided: client.decided,
             ended: service.map_or(client.ended, |(_, record)| record.ended.max(client.ended)),
         };
-        all.push(FinishedConnection { client, service, dependencies });
+        // A forwarder has connections of its own, and needs a new route to resume.
+        if let Some(forwarding) = run.forwarders.get(&client.id) {
+            path.sockets.extend(run.world.net().history().sockets_of(forwarding.machine));
+            path.decided = path.ended;
+        }
+        all.push(FinishedConnection { client, service, path });
     }
     all
 }
@@ -62,8 +68,7 @@ impl FinishedConnection<'_> {
     /// Returns why the connection may end early even without a fault.
     pub(super) fn own_excuse(&self, run: &Run) -> Option<Excuse> {
         let plan = run.tcp_plans().of(self.client.id);
-        let has_changed =
-            run.has_access_changed(&run.tcp_visit(self.client), self.dependencies.ended);
+        let has_changed = run.has_access_changed(&run.tcp_visit(self.client), self.path.ended);
         Excuse::PlannedFailure
             .when(plan.client.resets || plan.service.resets)
             .or(Excuse::AccessChanged.when(has_changed))
@@ -72,10 +77,12 @@ impl FinishedConnection<'_> {
     /// Returns why the connection may fail, or `None` if it must succeed.
     pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
         let is_refused = self.is_refused(run);
+        let needs_route =
+            !self.client.is_established || run.forwarders.contains_key(&self.client.id);
+        let failure = Failure::of(run.tcp_visit(self.client).refusal, !needs_route);
         self.own_excuse(run)
-            .or_else(|| self.dependencies.closed_entry(run))
-            .or_else(|| self.dependencies.excuse(run))
-            .or_else(|| self.dependencies.single_server_exit(run))
+            .or_else(|| self.path.excuse(run, self.has_failed(run).then_some(failure)))
+            .or_else(|| self.path.single_server_exit(run))
             .or(Excuse::Quota
                 .when(is_refused && run.may_be_over_quota(&run.tcp_visit(self.client))))
     }

@@ -1,9 +1,10 @@
 //! Invariant 47: a lasting fault that fails requests appears in the list of problems, with the right
 //! node or endpoint.
 
-use super::dependencies::replicas_of;
+use super::disruptions::earlier;
 use super::problems::{Entry, ProblemList};
 use super::requests::FinishedRequest;
+use super::routes::{Destination, UNDISTURBED};
 use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
 use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
 use crate::run::{Instance, Phase, Run};
@@ -83,7 +84,7 @@ fn check_list(
         let mut own: Vec<_> = requests.iter().filter(|it| it.plan.endpoint == index).collect();
         own.retain(|it| overlaps(it, window));
         let is_frozen = matches!(culprit, Some(Culprit::Service(service))
-            if replicas_of(run, index).contains(&service.at));
+            if Destination::of_load(run, index).replicas.contains(&service.at));
         let failed: Vec<_> = own.iter().filter(|it| has_failed(run, it, is_frozen)).collect();
         let third = DIAGNOSIS / 3;
         let is_steady = (0..3).map(|nth| window.start + third * nth).all(|from| {
@@ -148,24 +149,20 @@ fn blind_spot(
     request: &FinishedRequest<'_>,
     window: &Range<Instant>,
 ) -> Option<Excuse> {
-    let dependencies = &request.dependencies;
-    let is_entry = |node: &&Instance| {
-        Some(node.member) == dependencies.entry
-            && node.ran_within(dependencies.began, dependencies.began)
-    };
-    let Some(entry) = run.instances.of(Role::Node).find(is_entry) else {
-        return Some(Excuse::Network);
-    };
+    let path = &request.path;
+    let Some(entry) = path.entry(run) else { return Some(Excuse::Network) };
     let ended = list.query.ended.unwrap_or(window.end);
     // An endpoint that a node has never seen online is an unknown name, which is not a problem.
     let was_online = |node: &Instance| {
-        let online = run.recoveries.first_after(&dependencies.endpoint, node.started);
-        online.is_some_and(|at| at <= window.start + DIAGNOSIS / 3)
+        let opened = run.tunnels.of(&path.destination.endpoint).map(|tunnel| tunnel.opened);
+        let times = opened.map(|opened| opened.max(node.started) + DIAGNOSIS / 6);
+        let mut times = times.filter(|at| *at <= window.start + DIAGNOSIS / 3);
+        times.any(|at| path.destination.has_route(run, node, &(at..at)))
     };
     Excuse::LostState
         .when(!entry.ran_within(ended, ended) || entry.stop_requested.is_some_and(|at| at <= ended))
         .or(Excuse::Starting.when(!was_online(entry) || !was_online(list.node)))
-        .or(Excuse::Network.when(list.lacks(entry) || !dependencies.has_sound_entry(run)))
+        .or(Excuse::Network.when(list.lacks(entry) || !path.has_sound_entry(run)))
 }
 
 fn overlaps(request: &FinishedRequest<'_>, period: &Range<Instant>) -> bool {
@@ -173,8 +170,9 @@ fn overlaps(request: &FinishedRequest<'_>, period: &Range<Instant>) -> bool {
 }
 
 fn was_intact_before(run: &Run, when: Instant) -> bool {
-    let before = Instant::ZERO + when.since(Instant::ZERO + Duration::from_millis(500));
-    run.work.endpoints.iter().all(|endpoint| run.recoveries.was_connected(endpoint, before, before))
+    let before = earlier(when, UNDISTURBED);
+    (0..run.work.endpoints.len())
+        .all(|index| Destination::of_load(run, index).was_reachable(run, before))
 }
 
 impl Incident {

@@ -2,7 +2,7 @@
 
 use super::Excuse;
 use crate::case::{Case, Chance, Fault, Member, Role, Span, Traffic};
-use crate::run::{Instance, Run};
+use crate::run::{Exit, Instance, Run};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
@@ -24,7 +24,6 @@ pub(crate) struct Disruption {
 #[derive(Clone, Debug)]
 pub(super) enum Scope {
     Host(Member),
-    AllNodes,
     /// The links between two groups of hosts.
     Links(Rc<[Member]>, Rc<[Member]>),
 }
@@ -42,12 +41,7 @@ pub(super) enum Effect {
 }
 
 impl Disruption {
-    pub(super) const fn new(
-        scope: Scope,
-        effect: Effect,
-        excuse: Excuse,
-        period: Range<Instant>,
-    ) -> Self {
+    const fn new(scope: Scope, effect: Effect, excuse: Excuse, period: Range<Instant>) -> Self {
         Self { scope, effect, excuse, from: period.start, until: period.end, is_silent: false }
     }
 
@@ -77,11 +71,21 @@ impl Disruption {
     ) -> bool {
         match &self.scope {
             Scope::Host(member) => host(*member),
-            Scope::AllNodes => host(Member { role: Role::Node, at: 0 }),
             Scope::Links(ones, others) => ones
                 .iter()
                 .any(|one| others.iter().any(|other| link(*one, *other) || link(*other, *one))),
         }
+    }
+
+    /// Returns whether the disruption affects one of some hosts itself, at some time in a period.
+    pub(super) fn is_on_host(
+        &self,
+        includes: impl Fn(Member) -> bool,
+        period: &Range<Instant>,
+    ) -> bool {
+        self.from <= period.end
+            && period.start <= self.until
+            && self.affects(includes, |_, _| false)
     }
 
     /// Returns whether the disruption affects one of some hosts, or a link between two of them.
@@ -91,7 +95,11 @@ impl Disruption {
 }
 
 /// Returns all disruptions that are known so far, ordered by their start.
-pub(super) fn all(run: &Run) -> Vec<Disruption> {
+pub(super) fn all(run: &Run) -> &[Disruption] {
+    run.disruptions.get_or_init(|| collect(run))
+}
+
+fn collect(run: &Run) -> Vec<Disruption> {
     let mut all = run.scheduled_disruptions.get_or_init(|| scheduled(run)).clone();
     for role in [Role::Node, Role::Balancer, Role::Agent, Role::Service] {
         for instance in run.instances.of(role) {
@@ -118,12 +126,12 @@ pub(crate) fn among_except(
     period: Range<Instant>,
     tolerated: &[Excuse],
 ) -> Option<Excuse> {
-    let applies = |disruption: &Disruption| {
+    let applies = |disruption: &&Disruption| {
         !tolerated.contains(&disruption.excuse)
             && disruption.overlaps(period.start, period.end)
             && disruption.is_among(&includes)
     };
-    all(run).into_iter().find(applies).map(|disruption| disruption.excuse)
+    all(run).iter().find(applies).map(|disruption| disruption.excuse)
 }
 
 /// Returns whether a node's date was so wrong in a period that valid tokens could be rejected.
@@ -150,11 +158,11 @@ fn add_lifecycle(run: &Run, instance: &Instance, all: &mut Vec<Disruption>) {
         add(Effect::Transition, Excuse::Converging, stop, moved);
     }
     let Some(ended) = instance.ended else { return };
-    if instance.has_drained {
+    if instance.exit == Some(Exit::Drained) {
         return;
     }
     // Peers notice a crash by its resets, unless those are lost.
-    let is_silent = instance.has_lost_power || run.has_loss(ended);
+    let is_silent = instance.exit == Some(Exit::PowerLoss) || run.has_loss(ended);
     let crash =
         Disruption::new(Scope::Host(instance.member), Effect::Breaks, Excuse::Crash, ended..ended);
     all.push(Disruption { is_silent, ..crash });
@@ -243,6 +251,11 @@ fn classify(case: &Case, fault: &Fault) -> Option<(Effect, Excuse)> {
     })
 }
 
+/// Returns the time that is `by` earlier than `at`, or else the start of the run.
+pub(super) fn earlier(at: Instant, by: Duration) -> Instant {
+    Instant::ZERO + at.since(Instant::ZERO + by)
+}
+
 /// Returns the end of a fault. No fault lasts beyond `heal`.
 fn end_of(case: &Case, from: Instant, lasts: Duration) -> Instant {
     (from + lasts).min(Instant::ZERO + case.heal.0).max(from)
@@ -257,4 +270,5 @@ const CLOCK_CHECK: Duration = Duration::from_secs(5);
 /// The time in which a request reaches its service.
 pub(super) const TRANSIT: Duration = Duration::from_secs(1);
 const RECOVERY_MIN: Duration = Duration::from_secs(5);
-const RECOVERY_MAX: Duration = Duration::from_secs(30);
+/// The time after a fault in which agents must have reconnected, and nodes must have their routes.
+pub(super) const RECOVERY_MAX: Duration = Duration::from_secs(30);

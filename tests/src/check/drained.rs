@@ -3,7 +3,7 @@
 use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::run::Run;
 
-/// Checks the requests that overlap the shutdown of a node or agent on their path.
+/// Checks the requests that overlap the shutdown of a node, or of an agent of their endpoint.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     new: Cursor,
@@ -21,7 +21,7 @@ impl InvariantChecker for Checker {
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for request in self.new.requests(run) {
-            if request.dependencies.draining(run).next().is_some()
+            if request.path.draining(run).next().is_some()
                 && run.verdicts.judge_unless(request.excuse(run))
                 && request.has_failed(run)
             {

@@ -8,14 +8,10 @@ use serde::Serialize;
 pub enum Excuse {
     /// The request's own client or service fails it on purpose.
     PlannedFailure,
-    /// No node is running, or no agent of the endpoint with its service.
+    /// No node that the client can use is running, or no agent of the endpoint with its service.
     Unserved,
-    /// All nodes of a cluster are down or draining.
-    ClusterShutdown,
     /// A single server has exited, and its upgraded and TCP connections with it.
     SingleServer,
-    /// A client that tries only one node has chosen a node that is down.
-    ClosedEntry,
     /// A process that the request needs has only just started.
     Starting,
     /// A process on the path has crashed or lost power.
@@ -36,7 +32,7 @@ pub enum Excuse {
     CloseRace,
     /// A client has sent its FIN, and the response has taken more than a second.
     HalfClosed,
-    /// The endpoint has more tunnels to dead services than a request has retries.
+    /// The request has used up its retries on upstreams that were down.
     RetryLimit,
     /// A quota has refused the client or an agent.
     Quota,
@@ -54,6 +50,19 @@ pub enum Excuse {
     LostState,
     /// Two changes were concurrent, so either may win.
     ConcurrentChange,
+    /// Nothing justifies the failure, but it is known.
+    #[serde(untagged)]
+    Known(KnownFailure),
+}
+
+/// A failure that Pico could avoid, but does not yet. `tests/known` has a case for each.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KnownFailure {
+    /// The last running node of a cluster refuses agents and requests while it drains.
+    LastRunningNode,
+    /// One endpoint takes the memory that another endpoint of the same tenant needs.
+    TenantFairness,
 }
 
 impl Excuse {

@@ -2,7 +2,7 @@
 
 use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
 use crate::case::{Fault, Role};
-use crate::run::{Instance, Phase, Run, Tunnels};
+use crate::run::{Instance, Phase, Run};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::internal::history::{AgentFilter, OfflineFilter, Window};
@@ -38,22 +38,18 @@ impl InvariantChecker for Checker {
     }
 }
 
-/// Returns the agents that have tunnels, and those tunnels, according to the agents' log events.
-pub(super) fn connected_agents(run: &Run) -> Vec<(&Instance, Tunnels)> {
-    let agents = run.instances.of(Role::Agent).filter(|agent| agent.is_alive());
-    let agents = agents.map(|agent| {
-        let mut tunnels = Tunnels::default();
-        let log_events =
-            run.world.log_events().iter().filter(|(_, by, _)| *by == agent.machines[0]);
-        log_events.for_each(|(.., event)| _ = tunnels.apply(event));
-        (agent, tunnels)
-    });
-    agents.filter(|(_, tunnels)| tunnels.is_online()).collect()
+/// Returns the agents that have tunnels, each with the names of those tunnels' nodes.
+pub(super) fn connected_agents(run: &Run) -> Vec<(&Instance, Vec<&str>)> {
+    let nodes_of = |agent| {
+        let tunnels = run.open_tunnels(agent, run.world.now());
+        (agent, tunnels.map(|tunnel| run.node_of(tunnel).name.as_str()).collect::<Vec<_>>())
+    };
+    run.instances.of(Role::Agent).map(nodes_of).filter(|(_, nodes)| !nodes.is_empty()).collect()
 }
 
 fn check_histories(
     run: &Run,
-    agents: &[(&Instance, Tunnels)],
+    agents: &[(&Instance, Vec<&str>)],
     online: &BTreeSet<&str>,
 ) -> Result<(), String> {
     let mut first: Option<Vec<Value>> = None;
@@ -63,12 +59,12 @@ fn check_histories(
         let fleet = json!(history.agents(now, &AgentFilter::default(), usize::MAX));
         let offline = json!(history.offline(now, &OfflineFilter::default(), all));
         let mut listed = offline["items"].as_array().into_iter().flatten();
-        let is_listed = |(agent, tunnels): &(&Instance, Tunnels)| {
+        let is_listed = |(agent, tunnels): &(&Instance, Vec<&str>)| {
             let mut rows = fleet["items"].as_array().into_iter().flatten();
             let nodes =
                 rows.find(|row| row["name"] == agent.name).and_then(|row| row["nodes"].as_array());
-            let is_held = |node: &Value| node.as_str().is_some_and(|node| tunnels.is_at(node));
-            nodes.is_some_and(|nodes| nodes.len() == tunnels.count() && nodes.iter().all(is_held))
+            let is_held = |node: &Value| node.as_str().is_some_and(|node| tunnels.contains(&node));
+            nodes.is_some_and(|nodes| nodes.len() == tunnels.len() && nodes.iter().all(is_held))
         };
         if fleet["total"] != agents.len()
             || !agents.iter().all(is_listed)

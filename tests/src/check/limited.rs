@@ -1,8 +1,10 @@
 //! Invariant 26: quotas and rate limits are enforced as specified (`spec/access.md`).
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::disruptions::earlier;
+use super::{Cursor, Invariant, InvariantChecker, Violation, connections, ruled};
 use crate::actors::tcp::TcpOutcome;
 use crate::case::{Role, TcpWay};
+use crate::kernel::MachineId;
 use crate::rules::Visit;
 use crate::run::{Instance, Phase, Run};
 use crate::sometimes;
@@ -11,9 +13,8 @@ use pico_core::Instant;
 use pico_core::internal::forward::Report;
 use pico_core::log_event::{LogEvent, Request};
 use pico_core::quotas::Quota;
-use std::collections::BTreeMap;
 
-/// Checks the nodes' logs for excess, the clients' records for needless refusals, and the idle
+/// Checks the services' records for excess, the clients' records for needless refusals, and the idle
 /// nodes for leaked reservations.
 #[derive(Debug, Default)]
 pub(super) struct Checker;
@@ -32,13 +33,11 @@ impl InvariantChecker for Checker {
         if run.phase != Phase::Idle || run.case.shape.quotas.is_empty() {
             return Ok(());
         }
+        let admitted = admitted(run);
         for node in run.instances.of(Role::Node) {
-            let log_events =
-                run.world.log_events().iter().filter(|(_, by, _)| node.machines.contains(by));
-            let log: Vec<_> = log_events.map(|(at, _, event)| (*at, event)).collect();
             for (quota, most) in run.case.shape.quota_limits() {
                 run.verdicts.judge();
-                check_excess(run, &log, quota, most)
+                check_excess(run, node, &admitted, quota, most)
                     .and_then(|()| check_reservations(run, node, quota))
                     .map_err(|why| format!("{}, with {} of {most}: {why}", node.name, quota.key()))
                     .map_err(|why| self.violation(run, why).by(node.machines[0]))?;
@@ -54,47 +53,95 @@ impl InvariantChecker for Checker {
     }
 }
 
-/// Checks that a node's log shows no more use than a quota allows.
+/// A request or TCP connection that has reached a service, and so has passed all limits.
+struct Admitted {
+    visit: Visit,
+    /// The control plane of the entry node.
+    entry: MachineId,
+    /// The latest time at which the entry node can have admitted the request.
+    arrived: Instant,
+}
+
+/// Returns the admitted requests and connections, in the order of their arrival. A forwarder can
+/// use several entry nodes, so its connections are left out.
+fn admitted(run: &Run) -> Vec<Admitted> {
+    let requests = Cursor::default().requests(run).into_iter();
+    let requests = requests.map(|request| (run.visit(request.record), request.path));
+    let connections = connections::all(run).into_iter();
+    let connections = connections.map(|it| (run.tcp_visit(it.client), it.path));
+    let arrivals = ruled::arrivals(run);
+    let mut all = Vec::new();
+    for (visit, path) in requests.chain(connections) {
+        if let Some((entry, arrived)) = path.entry(run).zip(arrivals.get(&visit.id))
+            && !run.forwarders.contains_key(&visit.id)
+        {
+            all.push(Admitted { visit, entry: entry.machines[0], arrived: *arrived });
+        }
+    }
+    all.sort_by_key(|admitted| admitted.arrived);
+    all
+}
+
+/// Returns whether a quota counts two visits against the same address, token or endpoint.
+fn have_one_owner(run: &Run, quota: Quota, one: &Visit, other: &Visit) -> bool {
+    match quota {
+        Quota::ClientConnections | Quota::AddressRequests => one.address == other.address,
+        Quota::TokenRequests => run.client_of(one.id) == run.client_of(other.id),
+        Quota::EndpointRequests => one.endpoint == other.endpoint,
+        Quota::AgentConnections
+        | Quota::TokenTunnels
+        | Quota::TokenEndpoints
+        | Quota::EndpointTunnels => false,
+    }
+}
+
+/// Checks that a node has admitted no more than a quota allows.
 fn check_excess(
     run: &Run,
-    log: &[(Instant, &LogEvent)],
+    node: &Instance,
+    all: &[Admitted],
     quota: Quota,
     most: u32,
 ) -> Result<(), String> {
-    let is_exceeded = |event: &LogEvent| {
-        matches!(event, LogEvent::Exceeded { quota: key, .. }
-            if *key == quota.key())
-    };
-    let has_refused = log.iter().any(|(_, event)| is_exceeded(event));
+    let shape = &run.case.shape;
+    let log = run.world.log_events().iter().filter(|(_, by, _)| node.machines.contains(by));
+    let log: Vec<_> = log.map(|(at, _, event)| (*at, event)).collect();
+    let has_refused = log.iter().any(
+        |(_, event)| matches!(event, LogEvent::Exceeded { quota: key, .. } if *key == quota.key()),
+    );
     match quota {
         Quota::AddressRequests | Quota::TokenRequests | Quota::EndpointRequests => {
             sometimes!(RateLimited if has_refused);
-            let workers = run.case.shape.workers;
-            admitted(log, quota).values().try_for_each(|all| check_rate(all, most, workers))
+            // A rule can admit a request without verifying its token.
+            let has_token =
+                |visit: &Visit| visit.passes_port && run.requires_tokens() && !shape.has_rules();
+            let is_counted = |it: &&Admitted| {
+                it.entry == node.machines[0]
+                    && (quota != Quota::TokenRequests || has_token(&it.visit))
+            };
+            check_rate(run, &all.iter().filter(is_counted).collect::<Vec<_>>(), quota, most)
         }
         // An HTTP/2 connection carries concurrent requests, and trusted proxies are exempt.
-        Quota::ClientConnections if run.case.shape.http2 || run.case.shape.proxy_protocol => Ok(()),
+        Quota::ClientConnections if shape.http2 || shape.proxy_protocol => Ok(()),
         Quota::ClientConnections => {
             sometimes!(ConnectionLimited if has_refused);
             // The log does not distinguish attempts to resume from new connections.
             let is_suspended = |report: &Report| matches!(report, Report::Suspended(..));
-            let suspended =
-                run.forwarders.values().filter(|it| it.reports.iter().any(is_suspended));
-            let most = most + if suspended.count() > 0 { RESERVE } else { 0 };
-            admitted(log, quota).values().try_for_each(|all| check_concurrency(all, most))
+            let has_resumed = run.forwarders.values().any(|it| it.reports.iter().any(is_suspended));
+            check_concurrency(&log, most + if has_resumed { RESERVE } else { 0 })
         }
         Quota::AgentConnections
         | Quota::TokenTunnels
         | Quota::TokenEndpoints
         | Quota::EndpointTunnels => {
             sometimes!(TunnelLimited if has_refused);
-            if has_refused && !run.case.shape.limits_tunnels() {
+            if has_refused && !shape.limits_tunnels() {
                 return Err("an agent was refused".into());
             }
             // A tunnel that answers a ping late is not counted.
             let is_exact = run.is_fault_free() && run.case.link.is_fast();
             if quota == Quota::EndpointTunnels && is_exact {
-                check_tunnels(log, most)
+                check_tunnels(run, node, most)
             } else {
                 Ok(())
             }
@@ -102,58 +149,46 @@ fn check_excess(
     }
 }
 
-/// Returns the requests that passed all limits, each with the time at which it ended, by the owner
-/// that a quota counts them against and in the order of their first responses.
-fn admitted<'a>(
-    log: &[(Instant, &'a LogEvent)],
-    quota: Quota,
-) -> BTreeMap<String, Vec<(Instant, &'a Request)>> {
-    let mut all = BTreeMap::<_, Vec<_>>::new();
-    for (at, event) in log {
-        let LogEvent::Request(request @ Request { client: Some(client), upstream: Some(_), .. }) =
-            event
-        else {
-            continue;
-        };
-        let owner = if quota == Quota::TokenRequests {
-            request.subject.clone()
-        } else if quota == Quota::EndpointRequests {
-            Some(request.endpoint.clone())
-        } else {
-            Some(client.to_string())
-        };
-        if let Some(owner) = owner {
-            all.entry(owner).or_default().push((*at, request));
-        }
-    }
-    for requests in all.values_mut() {
-        requests.sort_by_key(answered);
-    }
-    all
-}
-
-/// Checks the number of requests that both started and were answered within any period.
-fn check_rate(all: &[(Instant, &Request)], most: u32, workers: u16) -> Result<(), String> {
+/// Checks the number of an owner's requests that both started and arrived within any period.
+fn check_rate(run: &Run, all: &[&Admitted], quota: Quota, most: u32) -> Result<(), String> {
+    let workers = run.case.shape.workers;
     let overshoot = if workers > 1 { most / 2 + u32::from(workers) } else { 0 };
-    let started = |(ended, request): &(Instant, &Request)| before(*ended, fast(request.took));
-    for from in all.iter().map(started) {
-        for (count, last) in (1_u32..).zip(all.iter().filter(|it| started(it) >= from)) {
-            let period = answered(last).since(from);
-            if fast(period) * most < SECOND * count.saturating_sub(most + overshoot) {
-                return Err(format!("{count} requests were admitted in {period:?} from {from:?}"));
+    for Admitted { visit: first, .. } in all {
+        let later = all.iter().filter(|it| {
+            it.visit.began >= first.began && have_one_owner(run, quota, first, &it.visit)
+        });
+        for (count, last) in (1_u32..).zip(later) {
+            let period = last.arrived.since(first.began);
+            // The node's clock can run fast.
+            if (period + period / 100) * most < SECOND * count.saturating_sub(most + overshoot) {
+                return Err(format!(
+                    "{count} requests were admitted in {period:?} from {:?}",
+                    first.began
+                ));
             }
         }
     }
     Ok(())
 }
 
-/// Checks the number of requests in flight, each of which has a connection of its own.
-fn check_concurrency(all: &[(Instant, &Request)], most: u32) -> Result<(), String> {
-    for (at, _) in all {
-        let is_open = |(ended, request): &&(Instant, &Request)| {
-            before(*ended, slow(request.took)) < *at && at <= ended
-        };
-        let count = all.iter().filter(is_open).count();
+/// Checks the number of requests in flight for each address, each of which has its own connection.
+/// Only the node's log shows when the node regarded a connection as closed.
+fn check_concurrency(log: &[(Instant, &LogEvent)], most: u32) -> Result<(), String> {
+    let mut served = Vec::new();
+    for (ended, event) in log {
+        if let LogEvent::Request(Request {
+            client: Some(client), upstream: Some(_), took, ..
+        }) = event
+        {
+            // The node's clock can run fast.
+            served.push((client, earlier(*ended, *took * 99 / 100), *ended));
+        }
+    }
+    for (client, _, at) in &served {
+        let count = served
+            .iter()
+            .filter(|(other, began, ended)| other == client && began < at && at <= ended)
+            .count();
         if count > most as usize {
             return Err(format!("{count} connections of one address were served at {at:?}"));
         }
@@ -161,18 +196,15 @@ fn check_concurrency(all: &[(Instant, &Request)], most: u32) -> Result<(), Strin
     Ok(())
 }
 
-fn check_tunnels(log: &[(Instant, &LogEvent)], most: u32) -> Result<(), String> {
-    let mut open = BTreeMap::<&str, u32>::new();
-    for (at, event) in log {
-        if let LogEvent::Registered { endpoint, .. } | LogEvent::RegisteredBy { endpoint, .. } =
-            event
-        {
-            let count = open.entry(endpoint).and_modify(|count| *count += 1).or_insert(1);
-            if *count > most {
+fn check_tunnels(run: &Run, node: &Instance, most: u32) -> Result<(), String> {
+    for endpoint in run.work.endpoints.iter() {
+        let own =
+            || run.tunnels.of(endpoint).filter(|it| node.machines.contains(&it.node_socket.0));
+        for at in own().map(|tunnel| tunnel.opened) {
+            let count = own().filter(|it| (it.opened..run.closed_at(it)).contains(&at)).count();
+            if count > most as usize {
                 return Err(format!("{endpoint} had {count} tunnels at {at:?}"));
             }
-        } else if let LogEvent::Unregistered { endpoint, .. } = event {
-            open.entry(endpoint).and_modify(|count| *count = count.saturating_sub(1));
         }
     }
     Ok(())
@@ -201,17 +233,9 @@ fn is_needlessly_refused(run: &Run, all: &[Visit], visit: &Visit) -> bool {
         return false;
     }
     !run.case.shape.quota_limits().any(|(quota, most)| {
-        let shares = |other: &&Visit| match quota {
-            Quota::ClientConnections | Quota::AddressRequests => other.address == visit.address,
-            Quota::TokenRequests => run.client_of(other.id) == run.client_of(visit.id),
-            Quota::EndpointRequests => {
-                other.endpoint == visit.endpoint || visit.visitor.uses_domain
-            }
-            Quota::AgentConnections
-            | Quota::TokenTunnels
-            | Quota::TokenEndpoints
-            | Quota::EndpointTunnels => false,
-        };
+        // A custom domain can belong to any endpoint.
+        let may_share = quota == Quota::EndpointRequests && visit.visitor.uses_domain;
+        let shares = |other: &&Visit| may_share || have_one_owner(run, quota, visit, other);
         let earlier: Vec<_> =
             all.iter().filter(shares).filter(|it| it.began <= visit.decided).collect();
         if quota == Quota::ClientConnections {
@@ -241,25 +265,6 @@ fn is_over_quota(run: &Run, visit: &Visit) -> bool {
         && !plan.service.resets
         && records.any(|record| record.id == visit.id && record.outcome == TcpOutcome::Refused)
         && run.rules_in_force(visit, visit.decided).iter().all(|rule| rule.denial(visit).is_none())
-}
-
-/// Returns the latest time at which a request can have been admitted.
-fn answered((ended, request): &(Instant, &Request)) -> Instant {
-    before(*ended, slow(request.took.saturating_sub(request.first.unwrap_or(request.took))))
-}
-
-fn before(at: Instant, span: Duration) -> Instant {
-    Instant::ZERO + at.since(Instant::ZERO).saturating_sub(span)
-}
-
-/// Lengthens a duration by more than a node's clock can drift.
-fn fast(span: Duration) -> Duration {
-    span + span / 100
-}
-
-/// Shortens a duration by more than a node's clock can drift.
-fn slow(span: Duration) -> Duration {
-    span * 99 / 100
 }
 
 /// The number of connections by which attempts to resume can exceed a quota.

@@ -1,12 +1,13 @@
 //! Invariant 32: a session admits exactly its user, at its site, for its lifetime, on every node.
 
-use super::dependencies::Dependencies;
+use super::path::Path;
+use super::routes::Destination;
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{PageLoad, Step};
 use crate::case::{Member, Role};
 use crate::login::{LIFETIME, SITES, USERS};
 use crate::run::Run;
-use crate::sites::{Site, SiteAgent};
+use crate::sites::Site;
 use crate::sometimes;
 use core::time::Duration;
 
@@ -55,17 +56,18 @@ fn excuse(run: &Run, load: &PageLoad) -> Option<Excuse> {
     if load.step == Step::Callback && load.status == 503 && run.has_provider_failed(load) {
         return Some(Excuse::PlannedFailure);
     }
-    let site = Site::Login(load.browser.site);
-    let dependencies = Dependencies {
+    let path = Path {
         client: Member { role: Role::Operator, at: 0 },
-        entry: Some(Member { role: Role::Node, at: load.node }),
-        endpoint: site.endpoint().into(),
-        replicas: SiteAgent::hosts_of(site, &run.case.shape),
+        sockets: Vec::new(),
+        pinned: Some(Member { role: Role::Node, at: load.node }),
+        destination: Destination::of_site(run, Site::Login(load.browser.site)),
+        request: None,
+        is_answered: false,
         began: load.began,
-        answered: load.ended,
+        decided: load.ended,
         ended: load.ended,
     };
-    dependencies.closed_entry(run).or_else(|| dependencies.excuse(run))
+    path.excuse(run, None)
 }
 
 /// Returns whether a decision is correct. `admitted` is the status of an admitted request.

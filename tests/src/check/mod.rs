@@ -14,12 +14,12 @@ mod cluster_queries;
 mod connections;
 mod conserved;
 mod counted;
-mod dependencies;
 mod diagnosed;
 pub(crate) mod disruptions;
 mod drained;
 mod evicted;
 mod excuse;
+mod expected;
 mod fair;
 pub mod ghosts;
 pub mod gossipers;
@@ -31,6 +31,8 @@ mod logged_in;
 mod managed;
 mod moved;
 mod once;
+mod outages;
+mod path;
 mod placed;
 mod ports;
 pub mod prefix;
@@ -45,7 +47,9 @@ mod resumed;
 mod retried;
 mod returned;
 mod revoked;
+mod routes;
 mod ruled;
+mod running;
 mod sessions;
 mod streams;
 mod survived;
@@ -58,7 +62,9 @@ mod visits;
 mod withdrawn;
 
 pub(crate) use disruptions::Disruption;
-pub use excuse::Excuse;
+pub use excuse::{Excuse, KnownFailure};
+pub use expected::EXPECTATION;
+pub(crate) use expected::unmet_expectation;
 pub use verdicts::{VerdictCounter, VerdictReport, Verdicts};
 
 use crate::actors::Service;
@@ -94,15 +100,7 @@ pub trait InvariantChecker {
 
     /// Creates a violation of this checker's invariant at the current simulated time.
     fn violation(&self, run: &Run, detail: String) -> Violation {
-        let (machine, request, dump) = (None, None, "".into());
-        Violation {
-            invariant: self.invariant(),
-            at: run.world.now(),
-            machine,
-            request,
-            detail,
-            dump,
-        }
+        Violation::new(self.invariant(), run, detail)
     }
 }
 
@@ -124,6 +122,11 @@ pub struct Violation {
 }
 
 impl Violation {
+    fn new(invariant: Invariant, run: &Run, detail: String) -> Self {
+        let at = run.world.now();
+        Self { invariant, at, machine: None, request: None, detail, dump: "".into() }
+    }
+
     /// Sets the time at which the violation occurred.
     fn at(self, at: Instant) -> Self {
         Self { at, ..self }
@@ -150,6 +153,9 @@ impl Violation {
     /// the details.
     pub fn headline(&self) -> String {
         let Invariant { number, name, description } = self.invariant;
+        if number == EXPECTATION {
+            return format!("{name} is not met");
+        }
         let secs = self.at.since(Instant::ZERO).as_secs_f64();
         format!("invariant {number} ({name}) violated at {secs:.6} s\n  expected: {description}")
     }
@@ -158,7 +164,7 @@ impl Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.headline())?;
-        if let Some(request) = self.request {
+        if let Some(request) = self.request.filter(|_| self.invariant.number != EXPECTATION) {
             write!(f, "  request {request}: ")?;
         } else {
             write!(f, "  found: ")?;
@@ -170,6 +176,7 @@ impl fmt::Display for Violation {
 /// Returns a new checker for every invariant.
 pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
     vec![
+        Box::new(running::Checker),
         Box::<fair::Checker>::default(),
         Box::<budgeted::Checker>::default(),
         Box::<bounded::Checker>::default(),

@@ -3,10 +3,12 @@
 //! All four compare what has reached a service with the model. The reason for which the model
 //! refuses a visit determines the law.
 
+use super::disruptions::TRANSIT;
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::SiteArrival;
 use crate::case::{Answer, Fault, Role, Traffic};
+use crate::run::Instance;
 use crate::run::Run;
 use crate::sites::{Decision, HostName, PolicyVersion, Site};
 use pico_core::Instant;
@@ -76,7 +78,7 @@ impl InvariantChecker for Law {
             {
                 continue;
             }
-            if run.verdicts.judge_unless(excuse)
+            if run.verdicts.judge_unless(excuse.or(empty_node_excuse(run, &visit)))
                 && let Some(arrival) = wrong
             {
                 let what = if arrival.site == Site::Preview {
@@ -149,13 +151,27 @@ fn readiness_of_isolated_node(run: &Run) -> Option<bool> {
     };
     let current = run.instances.current(node).filter(|instance| !instance.foreign)?;
     let is_isolated = run.is_before_heal(now) && run.case.faults.iter().any(isolates);
-    is_isolated.then(|| run.recoveries.ready_at(current).is_some())
+    is_isolated.then(|| run.views.ready_at(current).is_some())
 }
 
-/// Returns whether the added node has not yet been part of an intact cluster.
-pub(super) fn may_lack_rules(run: &Run, when: Instant) -> bool {
-    let added = Instant::ZERO + run.case.shape.node_added_at.0;
-    run.recoveries.first_after(Site::Wiki.endpoint(), added).is_none_or(|joined| when < joined)
+/// Returns an excuse if a visit's node may have lacked the rules. At level 1, such a node serves.
+pub(super) fn empty_node_excuse(run: &Run, visit: &FinishedVisit<'_>) -> Option<Excuse> {
+    let shape = &run.case.shape;
+    let is_added = shape.added_node().is_some_and(|node| node.at == visit.record.visit.node);
+    Excuse::Starting
+        .when(is_added && !shape.is_level_two() && may_lack_rules(run, visit.record.began))
+}
+
+/// Returns whether the added node has not yet been in sync with another node for a second.
+fn may_lack_rules(run: &Run, when: Instant) -> bool {
+    let nodes = || run.instances.of(Role::Node);
+    let has_joined = |added: &Instance| {
+        let others = nodes().filter(|other| other.member != added.member);
+        let mut synced =
+            others.filter_map(|other| run.views.synced_at(added, other, added.started));
+        synced.any(|at| at + TRANSIT <= when)
+    };
+    !nodes().filter(|node| Some(node.member) == run.case.shape.added_node()).any(has_joined)
 }
 
 /// Returns whether DNS can tell the added node that it is the only one, as in a new cluster.

@@ -75,7 +75,7 @@ impl Checker {
         for (place, found) in [("", records(run, node))].into_iter().chain(disk) {
             for (key, record) in expected {
                 run.verdicts.judge();
-                if found.get(key).is_none_or(|found| record.supersedes(found)) {
+                if found.get(key).is_none_or(|found| rank(found) < rank(record)) {
                     let (name, version) = (String::from_utf8_lossy(&record.key), record.version);
                     let detail = format!("{place}{} lacks version {version} of {name}", node.name);
                     return Err(self.violation(run, detail).by(node.machines[0]));
@@ -91,12 +91,17 @@ fn records(run: &Run, node: &Instance) -> Records {
     newest((0..).map_while(Kind::new).flat_map(of_kind).cloned())
 }
 
-/// Merges versions of records as a node does.
+/// Returns the key by which `spec/records.md` orders the versions of a record.
+fn rank(record: &Record) -> impl Ord {
+    (record.version, record.value.is_none(), record.expires, record.value.clone())
+}
+
+/// Returns the winning version of each record.
 pub(super) fn newest(versions: impl IntoIterator<Item = Record>) -> Records {
     let mut all = Records::new();
     for record in versions {
         let key = (record.kind, Arc::clone(&record.key));
-        if all.get(&key).is_none_or(|old| record.supersedes(old)) {
+        if all.get(&key).is_none_or(|old| rank(old) < rank(&record)) {
             all.insert(key, record);
         }
     }

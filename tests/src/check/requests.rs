@@ -1,13 +1,14 @@
 //! What the invariants require of the HTTP requests of the load.
 
-use super::dependencies::{Dependencies, replicas_of};
+use super::path::{Failure, Path};
+use super::routes::Destination;
 use super::{Cursor, Excuse, InvariantChecker, Violation};
-use crate::actors::{Client, Outcome, Plan, Record};
+use crate::actors::{Client, Outcome, Plan, Record, SICK};
 use crate::case::{Kind, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
-use crate::run::Run;
-use pico_core::{Instant, Limits};
+use crate::run::{Instance, Run};
+use pico_core::Limits;
 use std::rc::Rc;
 
 /// A request that has ended.
@@ -15,7 +16,7 @@ pub(super) struct FinishedRequest<'a> {
     pub(super) machine: MachineId,
     pub(super) record: &'a Record,
     pub(super) plan: Rc<Plan>,
-    pub(super) dependencies: Dependencies,
+    pub(super) path: Path,
 }
 
 impl Cursor {
@@ -26,32 +27,27 @@ impl Cursor {
             let machine = client.machines[0];
             for record in self.of(machine, run.world.host::<Client>(machine).records()) {
                 let plan = run.work.plan(record.id);
-                let dependencies = Dependencies {
+                let is_answered = matches!(record.outcome, Outcome::Error { .. });
+                // Failed attempts to connect matter only if the client has never got through.
+                let has_given_up =
+                    matches!(record.outcome, Outcome::Unreachable | Outcome::Silence);
+                let conns = record.tried.iter().filter(|_| has_given_up).chain([&record.conn]);
+                let path = Path {
                     client: client.member,
-                    entry: run.peer(machine, record.conn),
-                    endpoint: run.work.endpoint(&plan).into(),
-                    replicas: replicas_of(run, plan.endpoint),
+                    sockets: conns.map(|conn| (machine, *conn)).collect(),
+                    pinned: None,
+                    destination: Destination::of_load(run, plan.endpoint),
+                    request: Some(record.id),
+                    is_answered,
                     began: record.began,
-                    answered: delivery(run, record),
+                    decided: record.head.unwrap_or(record.ended),
                     ended: record.ended,
                 };
-                requests.push(FinishedRequest { machine, record, plan, dependencies });
+                requests.push(FinishedRequest { machine, record, plan, path });
             }
         }
         requests
     }
-}
-
-/// Returns when a request last needed a process that accepts new requests.
-fn delivery(run: &Run, record: &Record) -> Instant {
-    let latest = record.head.unwrap_or(record.ended);
-    // The search is expensive, and matters only for a failure.
-    if matches!(record.outcome, Outcome::Complete { .. }) {
-        return latest;
-    }
-    let arrivals = super::services(run).flat_map(|(_, service)| service.arrivals());
-    let own = arrivals.filter(|arrival| arrival.id == record.id);
-    own.map(|arrival| arrival.began).max().unwrap_or(latest)
 }
 
 impl FinishedRequest<'_> {
@@ -67,10 +63,24 @@ impl FinishedRequest<'_> {
         }
     }
 
-    /// Returns why the request may fail, or `None` if it must succeed.
+    /// Returns how the request has failed, if it has.
+    pub(super) fn failure(&self, run: &Run) -> Option<Failure> {
+        let has_arrived = || super::reached_service(run, self.record.id);
+        let outcome = Some(&self.record.outcome).filter(|_| self.has_failed(run))?;
+        Some(match outcome {
+            Outcome::Error { status: 502 | 503, code } if code.is_empty() => Failure::WithoutCode,
+            Outcome::Error { code, .. } if REFUSALS.contains(&code.as_str()) => Failure::Refused,
+            Outcome::Error { code, .. } if LOSSES.contains(&code.as_str()) => Failure::Interrupted,
+            Outcome::Error { code, .. } if code == SICK => Failure::Sick,
+            Outcome::Error { status, .. } => Failure::of(Some(*status), has_arrived()),
+            _ => Failure::of(None, has_arrived()),
+        })
+    }
+
+    /// Returns why the request may fail as it did or, if it succeeded, why it might have failed.
     pub(super) fn excuse(&self, run: &Run) -> Option<Excuse> {
         self.planned_failure(run)
-            .or_else(|| self.dependencies.excuse(run))
+            .or_else(|| self.path.excuse(run, self.failure(run)))
             .or_else(|| self.own_excuse(run))
     }
 
@@ -81,48 +91,46 @@ impl FinishedRequest<'_> {
         Excuse::PlannedFailure.when(is_planned || self.follows_failure(run))
     }
 
-    /// Returns why the request may fail although all hosts that it depends on are available.
+    /// Returns why the request may fail although no fault has affected its path.
     pub(super) fn own_excuse(&self, run: &Run) -> Option<Excuse> {
-        let Self { record, plan, dependencies, .. } = self;
+        let Self { record, plan, path, .. } = self;
+        let is_cut = matches!(record.outcome, Outcome::Complete { .. } | Outcome::Broken { .. });
         let visit = run.visit(record);
         let is_slow = record.ended.since(record.began) >= Limits::default().half_close_timeout;
         Excuse::HalfClosed
-            .when(plan.is_half_closed() && is_slow)
+            .when(is_cut && plan.is_half_closed() && is_slow)
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
-            .or(Excuse::Network.when(self.has_dead_connection(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or_else(|| super::budgeted::excuse(run, self))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
-            .or_else(|| dependencies.single_server_exit(run).filter(|_| record.status == Some(101)))
-    }
-
-    /// Returns whether the request has timed out on a connection that a fault has blackholed or
-    /// stalled permanently. A request can join such a connection long after the fault.
-    pub(super) fn has_dead_connection(&self, run: &Run) -> bool {
-        let mut conns = self.record.tried.iter().chain([&self.record.conn]);
-        matches!(self.record.outcome, Outcome::Unreachable | Outcome::Silence)
-            && conns.any(|conn| run.world.net().was_silenced(self.machine, *conn))
+            .or_else(|| {
+                path.single_server_exit(run).filter(|_| is_cut && record.status == Some(101))
+            })
     }
 
     /// Returns whether a draining node has closed a connection that was idle or not yet accepted.
     pub(super) fn has_lost_close_race(&self, run: &Run) -> bool {
         let Outcome::Broken { begun: false, reused } = self.record.outcome else { return false };
-        (reused || self.dependencies.entry.is_none())
-            && self.dependencies.draining(run).any(|instance| instance.member.role == Role::Node)
+        let entry = self.path.entry(run);
+        let is_closing = |node: &Instance| {
+            node.member.role == Role::Node
+                && entry.is_none_or(|entry| reused && entry.member == node.member)
+        };
+        self.path.draining(run).any(is_closing)
     }
 
     /// Returns why the request may be delayed by more than a second.
     pub(super) fn delay_excuse(&self, run: &Run) -> Option<Excuse> {
         let is_slow = !run.case.link.is_fast() || run.has_loss(self.record.began);
-        Excuse::SlowLink.when(is_slow).or_else(|| self.dependencies.delay_excuse(run))
+        Excuse::SlowLink.when(is_slow).or_else(|| self.path.nearby_fault(run))
     }
 
     /// Reports the request's outcome as a violation of a checker's invariant.
     pub(super) fn violation(&self, checker: &impl InvariantChecker, run: &Run) -> Violation {
-        let Self { record, plan, dependencies, .. } = self;
-        let violation = checker.violation(run, describe::verdict(record, plan));
-        let violation =
-            violation.seen(format_args!("{record:?}, {dependencies:?}, planned as {plan:?}"));
+        let Self { record, plan, path, .. } = self;
+        let detail = format!("{}\n  {}", describe::verdict(record, plan), path.describe(run));
+        let violation = checker.violation(run, detail);
+        let violation = violation.seen(format_args!("{record:?}, {path:?}, planned as {plan:?}"));
         violation.of_request(record.id).at(record.ended).by(self.machine)
     }
 
@@ -136,3 +144,8 @@ impl FinishedRequest<'_> {
             && earlier.is_some_and(|record| !matches!(record.outcome, Outcome::Complete { .. }))
     }
 }
+
+/// The codes of the errors that Pico sends if no upstream has accepted a request.
+const REFUSALS: [&str; 4] = ["no_upstream", "service_unreachable", "draining", "overloaded"];
+/// The codes of the errors that Pico sends if a tunnel or a service has failed during a request.
+const LOSSES: [&str; 2] = ["upstream_lost", "bad_response"];

@@ -3,11 +3,13 @@
 //!
 //! Invariant 11 requires that the requests from before the pause complete.
 
+use super::disruptions::earlier;
 use super::requests::FinishedRequest;
+use super::routes::UNDISTURBED;
 use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections, disruptions};
 use crate::actors::Outcome;
 use crate::case::Role;
-use crate::run::{Instance, Phase, Run};
+use crate::run::{Exit, Instance, Phase, Run};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::{Instant, Reason};
@@ -133,7 +135,7 @@ impl Transfer {
 fn other_transfers(run: &Run) -> Vec<Transfer> {
     let mut all = Vec::new();
     for connection in connections::all(run) {
-        let period = connection.dependencies.began..connection.dependencies.ended;
+        let period = connection.path.began..connection.path.ended;
         // A TCP connection can turn into a bulk transfer at any time.
         all.push(Transfer { received: period.end, period });
     }
@@ -142,14 +144,26 @@ fn other_transfers(run: &Run) -> Vec<Transfer> {
         let end = end.unwrap_or(run.world.now());
         all.push(Transfer { period: visit.began..end, received: visit.answered.unwrap_or(end) });
     }
-    for load in run.page_loads() {
-        all.push(Transfer { period: load.began..load.ended, received: load.ended });
+    // Each request of a browser has its own connection, also if the browser gives up.
+    let history = run.world.net().history();
+    for socket in run.browsers.iter().flat_map(|browsers| history.sockets_of(*browsers)) {
+        let connection = &history[history.index_of(socket).expect("the socket has a connection")];
+        let end = connection.first_closed().min(run.world.now());
+        all.push(Transfer { period: connection.dialed..end, received: end });
     }
     all
 }
 
+/// Returns whether a node has no peers. The first of two nodes has no seeds until it restarts after
+/// the second one was added.
+pub(super) fn is_single_server(run: &Run, node: &Instance) -> bool {
+    let shape = &run.case.shape;
+    shape.nodes == 1
+        || shape.nodes == 2 && node.stopped_at() < Instant::ZERO + shape.node_added_at.0
+}
+
 /// Returns the shortest and the longest drain delay.
-pub(super) fn drain_delay(run: &Run) -> Range<Duration> {
+fn drain_delay(run: &Run) -> Range<Duration> {
     let shape = &run.case.shape;
     let delay = shape.drain_delay.0;
     if !shape.is_drain_delay_set() {
@@ -170,12 +184,13 @@ fn preceding_stop(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant> {
     let node = nodes.filter(|node| node.started < record.began).last()?;
     let previous = run.instances.of(Role::Node).find(|it| it.number + 1 == node.number)?;
     let stop = previous.stop_requested?;
-    let before = Instant::ZERO + stop.since(Instant::ZERO + MARGIN);
-    let is_prompt = previous.has_drained && node.started <= previous.ended? + DOWNTIME_MAX;
+    let before = earlier(stop, UNDISTURBED);
+    let is_prompt =
+        previous.exit == Some(Exit::Drained) && node.started <= previous.ended? + DOWNTIME_MAX;
     let is_early = record.began < node.started + DOWNTIME_MAX
         && node.stop_requested.is_none_or(|next| record.ended < next);
     let can_hold = shape.disk && shape.history && !shape.balancer && !node.foreign;
-    let was_online = run.recoveries.was_connected(&request.dependencies.endpoint, before, before);
+    let was_online = request.path.destination.has_route(run, previous, &(before..before));
     (is_prompt && is_early && can_hold && was_online).then_some(stop)
 }
 
@@ -185,8 +200,7 @@ fn hold_excuse(run: &Run, request: &FinishedRequest<'_>, stop: Instant) -> Optio
     request
         .planned_failure(run)
         .or_else(|| request.own_excuse(run))
-        .or(Excuse::Unserved.when(!request.dependencies.had_all_replicas_since(run, stop)))
-        .or(Excuse::Quota.when(shape.limits_tunnels()))
+        .or_else(|| agent_excuse(run, request, stop))
         .or(Excuse::Starting.when(!shape.accept_every.0.is_zero()))
         .or_else(|| fault_excuse(run, stop..request.record.ended))
 }
@@ -201,17 +215,15 @@ fn preceding_outage(run: &Run, request: &FinishedRequest<'_>) -> Option<Instant>
     {
         return None;
     }
-    let node = run.instances.current(request.dependencies.entry?)?;
-    let ready = run.recoveries.ready_at(node)?;
+    let node = request.path.entry(run)?;
+    let ready = run.views.ready_at(node)?;
     let outage = run.instances.of(Role::Node).next()?.ended?;
     let mut previous = run.instances.of(Role::Node).filter(|it| it.number == 0);
     let is_total = previous.all(|it| it.ended == Some(outage) && it.stop_requested.is_none());
     let is_prompt = node.number == 1 && !node.foreign && node.started <= outage + DOWNTIME_MAX;
     let is_early = ready < record.began && record.began < ready + DOWNTIME_MAX;
-    let stored = Instant::ZERO + outage.since(Instant::ZERO + STORAGE_DELAY);
-    let before = Instant::ZERO + outage.since(Instant::ZERO + MARGIN);
-    let was_online = run.recoveries.was_connected(&request.dependencies.endpoint, stored, before);
-    (is_total && is_prompt && is_early && was_online).then_some(outage)
+    let was_online = || request.path.destination.was_reachable(run, earlier(outage, STORAGE_DELAY));
+    (is_total && is_prompt && is_early && was_online()).then_some(outage)
 }
 
 /// Returns why a node may refuse a request soon after the `outage` of all nodes.
@@ -219,9 +231,17 @@ fn outage_excuse(run: &Run, request: &FinishedRequest<'_>, outage: Instant) -> O
     let is_slow = !run.case.link.is_fast() || run.has_loss(outage);
     request
         .planned_failure(run)
-        .or(Excuse::Unserved.when(!request.dependencies.had_all_replicas_since(run, outage)))
-        .or(Excuse::Quota.when(run.case.shape.limits_tunnels()))
+        .or_else(|| agent_excuse(run, request, outage))
         .or(Excuse::SlowLink.when(is_slow))
+}
+
+/// Returns what can have kept the agents of a request's endpoint from returning after `since`.
+fn agent_excuse(run: &Run, request: &FinishedRequest<'_>, since: Instant) -> Option<Excuse> {
+    let destination = &request.path.destination;
+    let period = since..request.path.decided;
+    Excuse::Unserved
+        .when(!destination.has_all_replicas(run, &period))
+        .or_else(|| destination.outage(run, period).refusal_by_quota())
 }
 
 fn fault_excuse(run: &Run, period: Range<Instant>) -> Option<Excuse> {

@@ -2,8 +2,8 @@
 //! Invariant 20 checks its bytes, under all faults.
 
 use super::connections::{self, FinishedConnection};
-use super::dependencies::Dependencies;
 use super::disruptions::{self, Disruption, Effect};
+use super::path::Path;
 use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
 use crate::actors::tcp::TcpOutcome;
 use crate::case::{Member, Role};
@@ -50,7 +50,7 @@ impl InvariantChecker for Checker {
 
 /// Returns why resumption may fail to save a connection to `service`.
 fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Option<Excuse> {
-    let Dependencies { client, began, ended, .. } = connection.dependencies;
+    let Path { client, began, ended, .. } = connection.path;
     let shape = &run.case.shape;
     let agent = Member { role: Role::Agent, at: service.at };
     // These faults can end the agent, a local socket or a token.
@@ -64,8 +64,7 @@ fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Op
             && fault.overlaps(began, ended)
             && fault.affects(ends_host, is_local)
     };
-    let is_stopping =
-        connection.dependencies.draining(run).any(|instance| instance.member == agent);
+    let is_stopping = connection.path.draining(run).any(|instance| instance.member == agent);
     // An agent has only a short time to return after another one has started.
     let failure =
         run.forwarders[&connection.client.id].outcome().and_then(|outcome| outcome.failure.clone());
@@ -77,7 +76,10 @@ fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Op
     let is_too_long = |fault: &Disruption| {
         fault.until.since(fault.from) >= DEFAULT_SUSPENSION_TIMEOUT * 3 / 4
             && fault.overlaps(began, ended)
-            && connection.dependencies.is_on_path(run, fault)
+            && fault.is_among(|host| {
+                matches!(host.role, Role::Node | Role::Balancer)
+                    || [client, agent, service].contains(&host)
+            })
     };
     let faults = disruptions::all(run);
     connection
@@ -88,6 +90,6 @@ fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Op
             .map(|fault| fault.excuse))
         .or(disruptions::wrong_date(run, began, ended))
         .or(Excuse::Unserved.when(is_stopping || is_replaced || is_on_standby || !has_node))
-        .or(Excuse::Quota.when(shape.limits_tunnels()))
+        .or_else(|| connection.path.destination.outage(run, began..ended).refusal_by_quota())
         .or(Excuse::NoSeed.when(!gossipers::is_one_cluster(run)))
 }

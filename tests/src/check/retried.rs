@@ -21,7 +21,8 @@ impl InvariantChecker for Checker {
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for request in self.new.requests(run) {
-            if request.dependencies.dead_services(run) > 0
+            let path = &request.path;
+            if path.destination.has_dead_service(run, &(path.began..path.decided))
                 && run.verdicts.judge_unless(request.excuse(run))
                 && request.has_failed(run)
             {

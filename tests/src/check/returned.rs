@@ -1,38 +1,16 @@
 //! Invariant 14: after a node dies, its agents reconnect promptly and spread evenly over the
 //! remaining nodes.
 
+use super::routes::Destination;
 use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions};
 use crate::case::{Member, Role};
-use crate::kernel::MachineId;
-use crate::run::{Instance, Phase, Run, Tunnels};
+use crate::run::{Instance, Phase, Run, Tunnel};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::log_event::LogEvent;
-use std::collections::{BTreeMap, BTreeSet};
 
-/// Tracks the tunnels of all agents and checks their reconnection after a node exits.
+/// Checks the tunnels that agents have opened after each exit of a node, and those at rest.
 #[derive(Debug, Default)]
-pub(super) struct Checker {
-    read: usize,
-    /// The current tunnels of each agent.
-    at: BTreeMap<MachineId, Tunnels>,
-    /// The node processes whose exit has already been handled.
-    handled_exits: BTreeSet<MachineId>,
-    /// The agents whose only node has exited, each with its reconnection deadline and that node's
-    /// name.
-    due: BTreeMap<MachineId, (Instant, String)>,
-    /// One entry for each exited node whose agents are still within their time to reconnect.
-    waves: Vec<Wave>,
-}
-
-/// A wave of reconnections: where the agents of one dead node have reconnected.
-#[derive(Debug)]
-struct Wave {
-    began: Instant,
-    lost: usize,
-    /// The number of tunnels that each remaining node has accepted since the node died.
-    came: BTreeMap<MachineId, usize>,
-}
+pub(super) struct Checker;
 
 impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
@@ -46,136 +24,69 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        self.record_exits(run);
-        self.process_events(run);
-        // A quota can keep agents out.
-        if run.case.shape.limits_tunnels() {
+        if run.phase != Phase::Idle {
             return Ok(());
         }
-        self.check_tunnel_counts(run)?;
-        self.check_deadlines(run)?;
-        self.check_balance(run)
+        for node in run.instances.of(Role::Node) {
+            let Some(died) = node.ended.filter(|at| *at + RECONNECT_DEADLINE < run.world.now())
+            else {
+                continue;
+            };
+            check_reconnections(run, node, died)
+                .map_err(|why| self.violation(run, why).at(died))?;
+        }
+        // A load balancer may route all of an agent's connection attempts to the same node.
+        if run.case.shape.balancer {
+            return Ok(());
+        }
+        let now = run.world.now();
+        let nodes = run.instances.alive().filter(|it| run.case.shape.takes_agents(it.member));
+        let wanted = run.case.shape.tunnels.min(nodes.count());
+        for agent in run.instances.of(Role::Agent).filter(|agent| agent.is_alive()) {
+            let count = run.open_tunnels(agent, now).count();
+            if run.verdicts.is_violation(count < wanted, refusal(run, agent, now)) {
+                let detail = format!("{} has {count} of {wanted} tunnels", agent.name);
+                return Err(self.violation(run, detail).by(agent.machines[0]));
+            }
+        }
+        Ok(())
     }
 }
 
-impl Checker {
-    /// Finds nodes that have exited, and sets a reconnection deadline for the agents connected only
-    /// to them.
-    fn record_exits(&mut self, run: &Run) {
-        let dead: Vec<(MachineId, Instant, String)> = run
-            .instances
-            .of(Role::Node)
-            .filter_map(|instance| {
-                Some((instance.machines[0], instance.ended?, instance.name.clone()))
-            })
-            .filter(|(machine, ..)| self.handled_exits.insert(*machine))
-            .collect();
-        for (_, ended, name) in dead {
-            let there = self.at.iter().filter(|(_, at)| at.is_only_at(&name));
-            let lost: Vec<MachineId> = there.map(|(machine, _)| *machine).collect();
-            for machine in &lost {
-                self.due.entry(*machine).or_insert((ended + RECONNECT_DEADLINE, name.clone()));
-            }
-            self.waves.push(Wave { began: ended, lost: lost.len(), came: BTreeMap::new() });
+/// Checks where and when the agents have reconnected that had tunnels only to a node that died.
+fn check_reconnections(run: &Run, dead: &Instance, died: Instant) -> Result<(), String> {
+    let due = died + RECONNECT_DEADLINE;
+    let is_dead = |tunnel: &Tunnel| run.node_of(tunnel).machines == dead.machines;
+    let before = disruptions::earlier(died, Duration::from_nanos(1));
+    let mut new_nodes = Vec::new();
+    for agent in run.instances.of(Role::Agent).filter(|agent| agent.serves_until(due)) {
+        let old: Vec<_> = run.open_tunnels(agent, before).collect();
+        if old.is_empty() || !old.into_iter().all(is_dead) {
+            continue;
         }
+        let mut tunnels = run.tunnels.of(run.endpoint_of(agent.member));
+        let new = tunnels.find(|it| it.agent == agent.member && (died..=due).contains(&it.opened));
+        let excuse =
+            other_fault(run, Some(agent.member), died).or_else(|| refusal(run, agent, due));
+        if could_return(run, died) && run.verdicts.is_violation(new.is_none(), excuse) {
+            return Err(format!("{} died, and {} had no tunnel 30 s later", dead.name, agent.name));
+        }
+        new_nodes.extend(new.map(|tunnel| run.node_of(tunnel).member));
     }
+    let others = run.instances.of(Role::Node).filter(|node| throughout(node, died));
+    let share = new_nodes.len() / others.count().max(1);
+    let count_at = |node: &Member| new_nodes.iter().filter(|other| *other == node).count();
+    let most = new_nodes.iter().map(count_at).max().unwrap_or_default();
+    if share >= SHARE_MIN && most > 2 * share && other_fault(run, None, died).is_none() {
+        return Err(format!("{most} of {} agents reconnected to one node", new_nodes.len()));
+    }
+    Ok(())
+}
 
-    /// Processes the events that agents and nodes have logged since the last check.
-    fn process_events(&mut self, run: &Run) {
-        let log_events = run.world.log_events();
-        for (at, machine, event) in log_events.get(self.read..).unwrap_or_default() {
-            let tunnels = self.at.entry(*machine).or_default();
-            if tunnels.apply(event) && tunnels.is_online() && self.due.remove(machine).is_some() {
-                run.verdicts.judge();
-            }
-            if let LogEvent::Registered { .. } | LogEvent::RegisteredBy { .. } = event
-                && let Some(node) = run.instances.owner_of(*machine)
-            {
-                for wave in &mut self.waves {
-                    let within = (wave.began..=wave.began + RECONNECT_DEADLINE).contains(at);
-                    if within && throughout(node, wave.began) {
-                        *wave.came.entry(node.machines[0]).or_default() += 1;
-                    }
-                }
-            }
-        }
-        self.read = log_events.len();
-    }
-
-    /// Checks that no agent has missed its reconnection deadline.
-    fn check_deadlines(&mut self, run: &Run) -> Result<(), Violation> {
-        let now = run.world.now();
-        for (machine, (due, at)) in self.due.extract_if(.., |_, (due, _)| *due < now) {
-            let there = run
-                .instances
-                .owner_of(machine)
-                .is_some_and(|instance| instance.is_alive() && instance.stop_requested.is_none());
-            let agent = run.instances.owner_of(machine).map(|instance| instance.member);
-            let died = Instant::ZERO + due.since(Instant::ZERO + RECONNECT_DEADLINE);
-            if there
-                && could_return(run, due)
-                && run.verdicts.judge_unless(other_fault(run, agent, died))
-            {
-                let detail = format!("{at} died, and one of its agents has no tunnel yet");
-                return Err(self.violation(run, detail).by(machine));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that each agent in an idle cluster has the expected number of tunnels.
-    fn check_tunnel_counts(&self, run: &Run) -> Result<(), Violation> {
-        // Skip this check behind a load balancer, which may route all of an agent's connection
-        // attempts to the same node.
-        if run.phase != Phase::Idle || run.case.shape.balancer {
-            return Ok(());
-        }
-        let nodes = run
-            .instances
-            .alive()
-            .filter(|instance| run.case.shape.takes_agents(instance.member))
-            .count();
-        run.verdicts.judge();
-        let wanted = run.case.shape.tunnels.min(nodes);
-        let mut agents =
-            run.instances.alive().filter(|instance| instance.member.role == Role::Agent);
-        let count =
-            |instance: &Instance| self.at.get(&instance.machines[0]).map_or(0, Tunnels::count);
-        agents.find(|instance| count(instance) < wanted).map_or(Ok(()), |instance| {
-            let detail = format!("{} has {} of {wanted} tunnels", instance.name, count(instance));
-            Err(self.violation(run, detail).by(instance.machines[0]))
-        })
-    }
-
-    /// Checks that no node received more than twice the average number of reconnecting agents.
-    fn check_balance(&mut self, run: &Run) -> Result<(), Violation> {
-        let now = run.world.now();
-        let waves = core::mem::take(&mut self.waves);
-        let (over, open): (Vec<Wave>, Vec<Wave>) =
-            waves.into_iter().partition(|wave| wave.began + RECONNECT_DEADLINE < now);
-        // Skip the check if two nodes died at about the same time, because a reconnection then
-        // cannot be attributed to either death.
-        let alone = open.is_empty() && over.len() == 1;
-        self.waves = open;
-        for wave in over.iter().filter(|_| alone) {
-            let nodes = run
-                .instances
-                .of(Role::Node)
-                .filter(|instance| throughout(instance, wave.began))
-                .count();
-            let share = wave.lost / nodes.max(1);
-            let most = wave.came.iter().max_by_key(|(_, came)| **came);
-            if let Some((machine, came)) = most.filter(|(_, came)| **came > 2 * share)
-                && share >= SHARE_MIN
-                && other_fault(run, None, wave.began).is_none()
-            {
-                let detail =
-                    format!("{came} of {} agents reconnected to one of {nodes} nodes", wave.lost);
-                return Err(self.violation(run, detail).by(*machine));
-            }
-        }
-        Ok(())
-    }
+/// Returns an excuse if a quota has refused an agent of the same endpoint in the minutes before.
+fn refusal(run: &Run, agent: &Instance, at: Instant) -> Option<Excuse> {
+    let destination = Destination::of_load(run, agent.member.at % run.case.shape.endpoints);
+    destination.outage(run, disruptions::earlier(at, BACKOFF_MAX)..at).refusal_by_quota()
 }
 
 /// Returns the excuse of a fault other than an exit that can keep agents from reconnecting.
@@ -188,69 +99,24 @@ fn other_fault(run: &Run, agent: Option<Member>, died: Instant) -> Option<Excuse
     disruptions::among_except(run, is_involved, died..died + RECONNECT_DEADLINE, &tolerated)
 }
 
-/// Returns whether some node was able to accept agents for the whole time from a node's death until
-/// the reconnection deadline `due`.
-fn could_return(run: &Run, due: Instant) -> bool {
-    let died = Instant::ZERO + due.since(Instant::ZERO + RECONNECT_DEADLINE);
-    run.instances
-        .of(Role::Node)
-        .filter(|instance| run.case.shape.takes_agents(instance.member))
-        .any(|instance| throughout(instance, died) && instance.ended.is_none_or(|at| at > due))
+/// Returns whether some node was able to accept agents from a node's death until the deadline.
+fn could_return(run: &Run, died: Instant) -> bool {
+    let mut nodes = run.instances.of(Role::Node);
+    nodes.any(|node| run.case.shape.takes_agents(node.member) && throughout(node, died))
 }
 
 /// Returns whether a node could take its share of the agents that lost their tunnels at time `at`.
-/// The node must have been running then, not recently restarted, and must not start shutting down
+/// The node must have been running then, not recently restarted, and must not stop
 /// before the reconnection deadline.
 fn throughout(instance: &Instance, at: Instant) -> bool {
     let settled = instance.started == Instant::ZERO || instance.started + RECONNECT_DEADLINE <= at;
-    settled
-        && instance.stop_requested.is_none_or(|stop| stop > at + RECONNECT_DEADLINE)
-        && instance.ended.is_none_or(|end| end > at)
+    settled && instance.serves_until(at + RECONNECT_DEADLINE)
 }
 
 /// The time within which an agent must reconnect after its node dies.
 const RECONNECT_DEADLINE: Duration = Duration::from_secs(30);
+/// The longest delay between the attempts of an agent that has another tunnel.
+const BACKOFF_MAX: Duration = Duration::from_mins(2);
 /// The balance of reconnections is checked only if the average per node is at least this many
 /// agents. With fewer, a node could receive twice the average by chance.
 const SHARE_MIN: usize = 16;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::case::{Case, Shape, Span};
-    use crate::kernel::Trace;
-
-    /// Returns a run with four nodes after 35 simulated seconds, and the first node's state
-    /// machine.
-    fn four() -> (Run, MachineId) {
-        let shape = Shape { nodes: 4, agents: 1, endpoints: 1, ..Shape::default() };
-        let mut run = Run::new(Case { shape, ..Case::default() }, Trace::default());
-        run.case.warm_up = Span::secs(35);
-        run.warm_up();
-        let machine =
-            run.instances.of(Role::Node).next().expect("the run has four nodes").machines[0];
-        (run, machine)
-    }
-
-    fn check_balance(waves: Vec<Wave>, run: &Run) -> Result<(), Violation> {
-        Checker { waves, ..Checker::default() }.check_balance(run)
-    }
-
-    #[test]
-    fn node_with_more_than_twice_its_share_of_agents_is_a_violation() {
-        let (run, machine) = four();
-        let wave = |came| {
-            let came = BTreeMap::from([(machine, came)]);
-            Wave { began: Instant::ZERO, lost: 80, came }
-        };
-        assert_eq!(check_balance(vec![wave(40)], &run), Ok(()));
-        let violation =
-            check_balance(vec![wave(41)], &run).expect_err("41 is more than twice the share");
-        assert!(violation.detail.contains("41 of 80"), "{violation}");
-        assert_eq!(
-            check_balance(vec![wave(41), wave(41)], &run),
-            Ok(()),
-            "overlapping waves are skipped"
-        );
-    }
-}

@@ -1,6 +1,6 @@
 //! Invariant 25: the endpoint rules decide which requests reach a service.
 
-use super::dependencies::Dependencies;
+use super::path::Path;
 use super::{Invariant, InvariantChecker, Violation, connections, disruptions};
 use crate::case::Role;
 use crate::rules::{Denial, Visit};
@@ -58,9 +58,9 @@ fn check_private(run: &Run) -> Result<(), String> {
         if service.at == owner && run.is_stranger(id) {
             return Err(format!("TCP connection {id} reached another user's private service"));
         }
-        let ended = connection.dependencies.answered;
-        let of_owner = Dependencies { replicas: vec![owner], ended, ..connection.dependencies };
-        if run.verdicts.is_violation(service.at != owner, of_owner.excuse(run)) {
+        let decided = connection.client.decided;
+        let path = Path { decided, ended: decided, ..connection.path };
+        if run.verdicts.is_violation(service.at != owner, path.excuse(run, None)) {
             return Err(format!("TCP connection {id} reached an agent that must be on standby"));
         }
     }
@@ -68,7 +68,7 @@ fn check_private(run: &Run) -> Result<(), String> {
 }
 
 /// Returns when each request or connection was first known to have reached a service.
-fn arrivals(run: &Run) -> BTreeMap<u64, Instant> {
+pub(super) fn arrivals(run: &Run) -> BTreeMap<u64, Instant> {
     let requests = super::services(run).flat_map(|(_, service)| service.arrivals());
     let peers = run.tcp_peers(Role::Client).chain(run.tcp_peers(Role::Service));
     let connections = peers.flat_map(|(_, peer)| peer.records()).filter(|it| it.is_established);

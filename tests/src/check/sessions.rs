@@ -1,13 +1,16 @@
 //! Invariant 42: a UDP client keeps its source port at the service, and shares it with nobody.
 
-use super::dependencies::Dependencies;
+use super::path::Path;
+use super::routes::Destination;
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::UdpArrival;
 use crate::case::{Fault, Member, Role};
 use crate::run::{Instance, Phase, Run};
 use crate::sometimes;
+use core::ops::Range;
 use core::time::Duration;
-use pico_core::Instant;
+use pico_core::log_event::LogEvent;
+use pico_core::{Instant, Reason};
 use std::collections::BTreeMap;
 
 /// Checks the source ports that the UDP services have recorded.
@@ -28,14 +31,20 @@ impl InvariantChecker for Checker {
         if run.phase != Phase::Idle {
             return Ok(());
         }
-        self.check_ports(run)?;
-        self.check_replicas(run)
+        let is_withdrawal = |event: &LogEvent| {
+            matches!(event, LogEvent::Request(request)
+                if request.method == "UDP" && request.status == 101 && request.reason == Some(Reason::Forbidden))
+        };
+        let events = run.world.log_events().iter().filter(|(_, _, event)| is_withdrawal(event));
+        let withdrawals: Vec<_> = events.map(|(at, ..)| *at).collect();
+        self.check_ports(run, &withdrawals)?;
+        self.check_replicas(run, &withdrawals)
     }
 }
 
 impl Checker {
     /// Checks the source ports at each service.
-    fn check_ports(&self, run: &Run) -> Result<(), Violation> {
+    fn check_ports(&self, run: &Run, withdrawals: &[Instant]) -> Result<(), Violation> {
         for (host, arrivals) in run.udp_arrivals() {
             let mut by_client = BTreeMap::new();
             let mut by_port = BTreeMap::new();
@@ -53,7 +62,9 @@ impl Checker {
                 let Some(earlier) = earlier.filter(|it| at.since(it.at) < SESSION_TIMEOUT) else {
                     continue;
                 };
-                let excuse = Excuse::Unserved.when(!has_one_agent(run, host, earlier, arrival));
+                let excuse = Excuse::Unserved
+                    .when(!has_one_agent(run, host, earlier, arrival))
+                    .or(withdrawal(withdrawals, earlier.at..at));
                 if run.verdicts.is_violation(earlier.port != port, excuse) {
                     let old = earlier.port;
                     let detail = format!("client {client} moved from the port {old} to {port}");
@@ -70,7 +81,7 @@ impl Checker {
     }
 
     /// Checks that a player stays with its replica unless a fault cuts that replica off.
-    fn check_replicas(&self, run: &Run) -> Result<(), Violation> {
+    fn check_replicas(&self, run: &Run, withdrawals: &[Instant]) -> Result<(), Violation> {
         let mut by_client = BTreeMap::<_, Vec<_>>::new();
         for (host, arrivals) in run.udp_arrivals() {
             for arrival in arrivals {
@@ -92,20 +103,28 @@ impl Checker {
                 if has_two || at.since(before) >= RETURN_TIME {
                     continue;
                 }
-                let dependencies = Dependencies {
+                let destination =
+                    Destination { endpoint: site.endpoint().into(), replicas: vec![old.at] };
+                let path = Path {
                     client: Member { role: Role::Client, at: 0 },
-                    entry: Some(entry),
-                    endpoint: site.endpoint().into(),
-                    replicas: vec![old.at],
+                    sockets: Vec::new(),
+                    pinned: Some(entry),
+                    destination,
+                    request: None,
+                    is_answered: false,
                     began: before,
-                    answered: at,
+                    decided: at,
                     ended: at,
                 };
                 // The third datagram shows that the session was established.
                 let last_three = arrivals[..=index].last_chunk::<3>();
                 let is_established =
                     last_three.is_some_and(|it| it.iter().all(|(_, host)| *host == old));
-                if is_established && run.verdicts.judge_unless(dependencies.excuse(run)) {
+                if is_established
+                    && run.verdicts.judge_unless(
+                        withdrawal(withdrawals, before..at).or_else(|| path.excuse(run, None)),
+                    )
+                {
                     let (old, new) = (old.name(), new.name());
                     let detail = format!("client {client} moved from {old} to {new}");
                     return Err(self.violation(run, detail).at(at));
@@ -114,6 +133,12 @@ impl Checker {
         }
         Ok(())
     }
+}
+
+/// Returns an excuse if a new rule has ended a flow in a period, which also ends its session.
+fn withdrawal(withdrawals: &[Instant], period: Range<Instant>) -> Option<Excuse> {
+    Excuse::AccessChanged
+        .when(withdrawals.iter().any(|at| period.start < *at + TRANSIT && *at < period.end))
 }
 
 /// Returns whether one run of the agent for the service on `host` has sent both datagrams.

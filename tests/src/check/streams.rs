@@ -44,10 +44,14 @@ impl InvariantChecker for Checker {
         for connection in connections::all(run) {
             let TcpRecord { id, outcome, began, .. } = connection.client;
             let excuse = connection.excuse(run);
-            run.verdicts.count_request(excuse, run.is_before_heal(*began));
-            if run.verdicts.is_violation(connection.has_failed(run), excuse) {
+            let has_failed = connection.has_failed(run);
+            run.verdicts.count_request(has_failed, excuse, run.is_before_heal(*began));
+            if run.verdicts.is_violation(has_failed, excuse) {
                 let what = if *outcome == TcpOutcome::Refused { "refused" } else { "reset" };
-                let detail = format!("TCP connection {id} was {what} without a fault on its path");
+                let detail = format!(
+                    "TCP connection {id} was {what} without a fault on its path\n  {}",
+                    connection.path.describe(run)
+                );
                 return Err(self.violation(run, detail).seen(format_args!("{connection:?}")));
             }
         }

@@ -25,10 +25,7 @@ impl InvariantChecker for Checker {
         };
         for connection in connections::all(run) {
             let record = connection.client;
-            if !(record.is_established
-                && record.decided < start
-                && start < connection.dependencies.ended)
-            {
+            if !(record.is_established && record.decided < start && start < connection.path.ended) {
                 continue;
             }
             // TCP's backoff can double the silence.

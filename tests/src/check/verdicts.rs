@@ -2,7 +2,7 @@
 //!
 //! An invariant that is never judged passes every run, so these counts show what a swarm has tested.
 
-use super::Excuse;
+use super::{Excuse, KnownFailure};
 use core::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -47,6 +47,8 @@ pub struct VerdictReport {
     pub requests_before_heal: Verdicts,
     /// The part of `requests` that were visits of sites, and not the load.
     pub visits: Verdicts,
+    /// The number of requests, connections and visits that each known failure has failed.
+    pub known_failures: BTreeMap<KnownFailure, u64>,
 }
 
 impl VerdictReport {
@@ -54,6 +56,9 @@ impl VerdictReport {
     pub fn add(&mut self, other: &Self) {
         for (number, verdicts) in &other.invariants {
             self.invariants.entry(*number).or_default().add(verdicts);
+        }
+        for (failure, count) in &other.known_failures {
+            *self.known_failures.entry(*failure).or_default() += count;
         }
         self.requests.add(&other.requests);
         self.visits.add(&other.visits);
@@ -102,19 +107,32 @@ impl VerdictCounter {
     }
 
     /// Counts a visit of a site as a request.
-    pub(super) fn count_visit(&self, excuse: Option<Excuse>, is_before_heal: bool) {
-        self.count_request(excuse, is_before_heal);
+    pub(super) fn count_visit(
+        &self,
+        has_failed: bool,
+        excuse: Option<Excuse>,
+        is_before_heal: bool,
+    ) {
+        self.count_request(has_failed, excuse, is_before_heal);
         if could_succeed(excuse) {
             self.report.borrow_mut().visits.count(excuse);
         }
     }
 
     /// Counts a request or connection, if it is well-formed and its endpoint is served.
-    pub(super) fn count_request(&self, excuse: Option<Excuse>, is_before_heal: bool) {
+    pub(super) fn count_request(
+        &self,
+        has_failed: bool,
+        excuse: Option<Excuse>,
+        is_before_heal: bool,
+    ) {
         if !could_succeed(excuse) {
             return;
         }
         let mut report = self.report.borrow_mut();
+        if has_failed && let Some(Excuse::Known(failure)) = excuse {
+            *report.known_failures.entry(failure).or_default() += 1;
+        }
         report.requests.count(excuse);
         if is_before_heal {
             report.requests_before_heal.count(excuse);

@@ -1,15 +1,15 @@
 //! Invariant 35: a site serves everybody whom its rules admit, while other things change.
 
-use super::dependencies::closed_ports_excuse;
-use super::protection::may_lack_rules;
+use super::disruptions::earlier;
+use super::path::Failure;
+use super::protection::empty_node_excuse;
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Invariant, InvariantChecker, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
-use crate::sites::{Change, Decision, HostName, PolicyVersion, Site, VisitKind};
+use crate::sites::{Decision, HostName, PolicyVersion, Site, VisitKind};
 use crate::sometimes;
 use core::time::Duration;
-use pico_core::Instant;
 
 /// Checks that each visit of a published site is served or refused, and the responses to changes.
 #[derive(Debug, Default)]
@@ -53,15 +53,16 @@ impl InvariantChecker for Checker {
                 && !versions.windows(2).any(|pair| {
                     pair[1].policy.requires_more_than(&pair[0].policy, site, &record.visit)
                 });
-            let excuse = excuse(run, &visit, site, is_admitted);
             let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
-            run.verdicts.count_visit(excuse, run.is_before_heal(record.began));
+            let excuse = excuse(run, &visit, site, is_admitted, has_failed);
+            run.verdicts.count_visit(has_failed, excuse, run.is_before_heal(record.began));
             if run.verdicts.is_violation(has_failed, excuse) {
                 let what = match record.status {
                     Some(status @ 300..) => format!("got the status {status}"),
                     _ if record.answered.is_some() => "was cut".into(),
                     _ => "got no response".into(),
                 };
+                let what = format!("{what}\n  {}", visit.path(run, site).describe(run));
                 return Err(visit.violation(self, run, &what));
             }
             if record.is_complete {
@@ -79,17 +80,21 @@ fn is_refused(record: &VisitRecord) -> bool {
 }
 
 /// Returns why a visit may be neither served nor refused.
-fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -> Option<Excuse> {
+fn excuse(
+    run: &Run,
+    visit: &FinishedVisit<'_>,
+    site: Site,
+    is_admitted: bool,
+    has_failed: bool,
+) -> Option<Excuse> {
     let record = visit.record;
-    let dependencies = visit.dependencies(run, site);
+    let path = visit.path(run, site);
     let is_refused_by_node =
         |decision: &Decision| matches!(decision, Decision::Restricted | Decision::Closed);
-    // At level 1, an empty node is ready without the rules.
-    let is_empty =
-        dependencies.entry == run.case.shape.added_node() && may_lack_rules(run, record.began);
-    if !is_empty
-        && visit.decisions(run, visit.ended).iter().all(is_refused_by_node)
-        && dependencies.has_sound_entry(run)
+    if let Some(excuse) = empty_node_excuse(run, visit) {
+        return Some(excuse);
+    }
+    if visit.decisions(run, visit.ended).iter().all(is_refused_by_node) && path.has_sound_entry(run)
     {
         return None;
     }
@@ -113,23 +118,21 @@ fn excuse(run: &Run, visit: &FinishedVisit<'_>, site: Site, is_admitted: bool) -
             .in_force(record.visit.node, record.began, visit.ended)
             .iter()
             .any(has_moved);
-    let lately = Instant::ZERO + record.began.since(Instant::ZERO + REGISTRATION);
+    let lately = earlier(record.began, REGISTRATION);
     let mut recent = run.administration.in_force(record.visit.node, lately, record.began).iter();
-    let is_registering = recent.any(|version| !version.policy.is_published(site))
-        && !dependencies.was_connected(run);
-    // Another kind of credentials needs a new tunnel.
-    let is_locked_out = run.administration.changes.iter().any(|(at, change)| {
-        matches!(change, Change::AgentRule(changed, _) if *changed == site)
-            && *at + HANDOVER <= visit.ended
-            && dependencies.is_locked_out_since(run, *at)
-    });
-    dependencies
-        .closed_entry(run)
-        .or_else(|| dependencies.excuse(run))
+    let is_registering =
+        recent.any(|version| !version.policy.is_published(site)) && !path.has_route(run);
+    let has_arrived = !visit.arrivals.is_empty();
+    let fault = if record.visit.kind == VisitKind::Datagram {
+        // A datagram has no connection to its node, and joins a flow that may be much older.
+        path.excuse(run, None).or_else(|| path.nearby_fault(run))
+    } else {
+        path.excuse(run, has_failed.then(|| Failure::of(record.status, has_arrived)))
+    };
+    fault
         .or(Excuse::AccessChanged.when(has_changed))
         .or(Excuse::Starting.when(is_registering))
-        .or(closed_ports_excuse(run).when(is_locked_out))
-        .or_else(|| dependencies.single_server_exit(run).filter(|_| record.visit.kind.is_session()))
+        .or_else(|| path.single_server_exit(run).filter(|_| record.visit.kind.is_session()))
 }
 
 fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
@@ -146,7 +149,5 @@ fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
     sometimes!(IdleWebSocket if planned.kind == VisitKind::WebSocket && has_seen_change);
 }
 
-/// How long a replaced listener serves while its successor is offline.
-const HANDOVER: Duration = Duration::from_secs(10);
 /// The time in which an agent that was refused registers again: its longest backoff and a dial.
 const REGISTRATION: Duration = Duration::from_secs(20);

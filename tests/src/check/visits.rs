@@ -1,11 +1,12 @@
 //! The visits of the users' sites, with what the model requires of each.
 
-use super::dependencies::Dependencies;
+use super::path::Path;
+use super::routes::Destination;
 use super::{InvariantChecker, Violation};
 use crate::actors::{SiteArrival, VisitRecord};
 use crate::case::{Member, Role};
 use crate::run::{Phase, Run};
-use crate::sites::{Decision, Site, SiteAgent};
+use crate::sites::{Decision, Site};
 use core::fmt::Write as _;
 use pico_core::Instant;
 
@@ -46,16 +47,18 @@ impl FinishedVisit<'_> {
             .collect()
     }
 
-    /// Returns the hosts that the visit of `site` could depend on.
-    pub(super) fn dependencies(&self, run: &Run, site: Site) -> Dependencies {
-        let VisitRecord { visit, began, answered, .. } = self.record;
-        Dependencies {
+    /// Returns the path of the visit of `site`.
+    pub(super) fn path(&self, run: &Run, site: Site) -> Path {
+        let VisitRecord { visit, conn, began, answered, .. } = self.record;
+        Path {
             client: Member { role: Role::Client, at: visit.client },
-            entry: Some(Member { role: Role::Node, at: visit.node }),
-            endpoint: site.endpoint().into(),
-            replicas: SiteAgent::hosts_of(site, &run.case.shape),
+            sockets: conn.iter().map(|conn| (run.visitor_of(visit.client), *conn)).collect(),
+            pinned: Some(Member { role: Role::Node, at: visit.node }),
+            destination: Destination::of_site(run, site),
+            request: None,
+            is_answered: false,
             began: *began,
-            answered: answered.unwrap_or(self.ended),
+            decided: answered.unwrap_or(self.ended),
             ended: self.ended,
         }
     }

@@ -4,6 +4,7 @@
 use super::{CommandError, Context, Verdict, summary};
 use crate::actors::Client;
 use crate::case::{Case, Role};
+use crate::check::EXPECTATION;
 use crate::kernel::Trace;
 use crate::run::Run;
 use clap::Args;
@@ -30,7 +31,7 @@ pub(super) enum FailureSignature {
     Breaks {
         /// The number of the violated invariant.
         invariant: u8,
-        /// The outcome of the affected request, if there is one.
+        /// The outcome of the affected request, or the key of the expectation, if there is one.
         end: Option<String>,
         /// The simulated time of the violation, in nanoseconds.
         at: u64,
@@ -92,7 +93,11 @@ fn signature(run: &Run) -> FailureSignature {
     let clients = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
     let mut records = clients.flat_map(|machine| run.world.host::<Client>(*machine).records());
     let record = records.find(|record| Some(record.id) == violation.request);
-    let end = record.map(|record| summary::end(&record.outcome));
+    let end = if violation.invariant.number == EXPECTATION {
+        Some(violation.invariant.name.to_owned())
+    } else {
+        record.map(|record| summary::end(&record.outcome))
+    };
     FailureSignature::Breaks {
         invariant: violation.invariant.number,
         end,

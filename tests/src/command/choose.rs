@@ -1,8 +1,8 @@
 //! The command-line options that select and modify a case.
 
 use super::CommandError;
-use crate::case::{Case, Span, Swarm};
-use crate::scenario;
+use crate::case::{Case, Expect, Span, Swarm};
+use crate::scenario::{self, Scenario};
 use clap::Args;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub(super) struct CaseOptions {
     /// Use TLS for clients, agents and operators [default: depends on the scenario or seed]
     #[arg(long)]
     tls: bool,
-    /// Read and write in the production driver's order [default: a random order, or the scenario's]
+    /// Read and write in the production driver's order [default: depends on the scenario or seed]
     #[arg(long)]
     production_order: bool,
     /// The duration of the fault phase; a fixed-rate load is scaled to match
@@ -108,6 +108,9 @@ impl CaseOptions {
         swarm.heal = self.lasts.unwrap_or(usual);
         let mut case = scenario.unwrap_or_else(|| Case::swarm(seed.unwrap_or_default(), &swarm));
         case.seed = seed.unwrap_or(case.seed);
+        if self.drops_expectations(seed) {
+            case.expect = Expect::default();
+        }
         if let Some(nodes) = self.nodes {
             case.set(&format!("shape.nodes={nodes}"))?;
         }
@@ -143,6 +146,18 @@ impl CaseOptions {
         }
         // Validate again: faults from a file, or generated for another topology, may not fit.
         Ok(Case::parse(&case.text())?)
+    }
+
+    /// Returns whether the options change a built-in scenario, whose expectations then do not apply.
+    pub(super) fn drops_expectations(&self, seed: Option<u64>) -> bool {
+        let built_in = self.scenario.as_deref().and_then(scenario::built_in);
+        let sets_case = self.sets.iter().any(|assignment| !assignment.starts_with("expect"));
+        let has_flag = self.gossip || self.tls || self.production_order;
+        let has_value = self.nodes.is_some() || self.lasts.is_some() || self.faults.is_some();
+        built_in.map(Scenario::case).is_some_and(|case| {
+            let has_seed = seed.is_some_and(|seed| seed != case.seed);
+            case.expect.has_bounds() && (sets_case || has_flag || has_value || has_seed)
+        })
     }
 
     /// Returns these options as command-line arguments, each preceded by a space.

@@ -1,12 +1,10 @@
 //! Request statistics for the phases before, during and after the faults.
 
-use crate::actors::{Outcome, Record};
+use crate::actors::Record;
 use crate::case::{Fault, Member, Role, Span};
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::log_event::LogEvent;
-use pico_core::routing::Target;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -48,7 +46,6 @@ impl Phases {
     /// Groups the requests of a run by phase and zone.
     pub(super) fn of(run: &Run, records: &[(usize, &Record)]) -> Self {
         let windows = windows(run);
-        let ups = upstreams(run);
         let clients = run.case.shape.count(Role::Client).min(run.case.shape.zones);
         let span = windows.first().zip(windows.iter().map(|(_, to)| *to).max());
         let mut phases = Self {
@@ -61,12 +58,12 @@ impl Phases {
             let zone = if phases.zoned { *zone } else { 0 };
             let row = phases.rows.entry((phase(&windows, record.due), zone)).or_default();
             row.all += 1;
-            if failed(run, record) {
+            if run.has_failed_unplanned(record) {
                 row.failed += 1;
-                let zone = ups.get(&record.id).map(|agent| run.case.shape.zone(*agent));
+                let zone = last_upstream(run, record.id).map(|host| run.case.shape.zone(host));
                 *phases.lost.entry(zone).or_default() += 1;
             }
-            if is_plain(run, record) {
+            if run.is_plain(record) {
                 row.took.push(record.ended.since(record.due));
             }
         }
@@ -180,19 +177,6 @@ impl Row {
     }
 }
 
-/// Returns whether a request failed although neither its client nor its service was planned to
-/// fail.
-pub(super) fn failed(run: &Run, record: &Record) -> bool {
-    !matches!(record.outcome, Outcome::Complete { .. } | Outcome::Aborted)
-        && !run.work.plan(record.id).is_failed()
-}
-
-/// Returns whether a request is plain: it has no special behavior and is not pipelined behind
-/// another request, so its latency contains no intentional delay.
-fn is_plain(run: &Run, record: &Record) -> bool {
-    run.work.plan(record.id).kinds.is_empty() && record.behind.is_none()
-}
-
 /// Returns the sorted, non-overlapping time intervals in which any fault is active.
 fn windows(run: &Run) -> Vec<(Instant, Instant)> {
     let heal = Instant::ZERO + run.case.heal.0;
@@ -277,31 +261,14 @@ fn phase(windows: &[(Instant, Instant)], due: Instant) -> Phase {
     }
 }
 
-/// Maps each request ID to the agent or node that it was last sent to, according to the nodes'
-/// access logs.
-fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
-    let nodes = run.instances.of(Role::Node);
-    let instances =
-        nodes.filter_map(|instance| Some((run.gossip(instance)?.me().boot, instance.member)));
-    let instances: BTreeMap<_, _> = instances.collect();
-    let mut sent = BTreeMap::new();
-    for (_, machine, event) in run.world.log_events() {
-        let LogEvent::Request(request) = event else { continue };
-        let id = request.path.strip_prefix("/r/").and_then(|id| id.parse().ok());
-        let to = match request.upstream {
-            Some(Target::Tunnel { worker, conn }) => {
-                let worker = run
-                    .instances
-                    .owner_of(*machine)
-                    .and_then(|node| node.workers().get(usize::from(worker.0)).copied());
-                worker.and_then(|worker| run.peer(worker, conn))
-            }
-            Some(Target::Node(instance_id)) => instances.get(&instance_id).copied(),
-            None => None,
-        };
-        sent.extend(id.zip(to));
-    }
-    sent
+/// Returns the agent or node that a request was last sent to.
+fn last_upstream(run: &Run, id: u64) -> Option<Member> {
+    let capture = run.world.capture();
+    let socket = capture.calls[*capture.calls_by_request.get(&id)?.last()?].socket;
+    let history = run.world.net().history();
+    run.tunnels
+        .at(socket)
+        .map_or_else(|| history[history.index_of(socket)?].to, |it| Some(it.agent))
 }
 
 pub(super) fn millis(took: Duration) -> String {

@@ -48,6 +48,13 @@ impl Run {
             ));
         }
         let case = choice.case()?;
+        if choice.options.drops_expectations(choice.seed) && !context.json {
+            // The note is only a hint, so ignore errors.
+            let _ = writeln!(
+                io::stderr(),
+                "note: the options change the scenario, so its expectations do not apply"
+            );
+        }
         if let Some(output) = &self.output {
             case.save(output)?;
         }
@@ -99,6 +106,9 @@ fn simulate(
                 format!("{}\n  debug data: {}", failure.text(violation), violation.dump)
             }
             Some(violation) => failure.text(violation),
+            None if run.case.expect.has_bounds() => {
+                format!("all expectations are met\nseed {}: all invariants held", failure.seed)
+            }
             None => format!("seed {}: all invariants held", failure.seed),
         };
         format!("{}\n{verdict}", summary.text())

@@ -1,10 +1,12 @@
 //! The summary that `run` and `replay` print.
 
 use super::phases::{self, Phases};
+use super::verdict_totals::known_failure_lines;
 use crate::actors::tcp::TcpOutcome;
 use crate::actors::{Client, Outcome, Record};
 use crate::case::Role;
-use crate::run::{ClusterStats, GossipStats, Reconnection, Run};
+use crate::check::KnownFailure;
+use crate::run::{ClusterStats, GossipStats, Outcomes, Reconnection, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::log_event::LogEvent;
@@ -37,6 +39,8 @@ pub(super) struct Summary {
     reconnections: Vec<Reconnection>,
     /// A line about the visits and changes, in a case with `init`.
     sites: Option<String>,
+    outcomes: Outcomes,
+    known_failures: BTreeMap<KnownFailure, u64>,
 }
 
 /// The names of a request outcome in text output and in JSON output.
@@ -73,7 +77,7 @@ impl Summary {
             *ends.entry(how.clone()).or_default() += 1;
             if matches!(record.outcome, Outcome::Complete { .. }) {
                 took.push(record.ended.since(record.due));
-            } else if phases::failed(run, record) {
+            } else if run.has_failed_unplanned(record) {
                 failed.push((record.ended, record.id, how));
             }
         }
@@ -84,8 +88,13 @@ impl Summary {
                 TcpOutcome::Broken => "TCP connection reset",
                 TcpOutcome::Wrong(_) => "incorrect TCP stream",
             };
-            *ends.entry(OutcomeName { text: name.into(), json: name.into() }).or_default() += 1;
+            let how = OutcomeName { text: name.into(), json: name.into() };
+            if run.has_tcp_failed_unplanned(record) {
+                failed.push((record.ended, record.id, how.clone()));
+            }
+            *ends.entry(how).or_default() += 1;
         }
+        failed.sort_unstable();
         took.sort_unstable();
         let count = |wanted: fn(&LogEvent) -> bool| {
             run.world.log_events().iter().filter(|(_, _, event)| wanted(event)).count()
@@ -117,6 +126,8 @@ impl Summary {
             cluster_stats: run.cluster_stats(),
             reconnections: run.reconnections(),
             sites: run.case.shape.init.then(|| describe_sites(run)),
+            outcomes: run.outcomes(),
+            known_failures: run.verdicts.report().known_failures,
         }
     }
 
@@ -134,6 +145,7 @@ impl Summary {
             put(&mut text, format_args!("  {count:6}  {}\n", how.text));
         }
         text += &self.phases.text();
+        self.put_outcomes(&mut text);
         text.extend(self.sites.as_deref());
         let ((came, went), deaths, hits) = (self.tunnels, self.deaths, self.hits);
         if came + went > 0 {
@@ -150,8 +162,24 @@ impl Summary {
         self.put_returns(&mut text);
         self.put_cluster(&mut text);
         self.put_failed(&mut text);
+        for line in known_failure_lines(&self.known_failures) {
+            put(&mut text, format_args!("{line}\n"));
+        }
         put(&mut text, format_args!("trace {:016x}", self.sum));
         text
+    }
+
+    /// Appends the figures that the `expect` key of a case can bound.
+    fn put_outcomes(&self, text: &mut String) {
+        let latencies =
+            [50, 99, 100].map(|it| self.outcomes.latency(it).map(|(took, _)| phases::millis(took)));
+        if let [Some(median), Some(p99), Some(max)] = latencies {
+            let failed = self.outcomes.failed.len();
+            put(
+                text,
+                format_args!("whole run: failed {failed}, median {median}, p99 {p99}, max {max}\n"),
+            );
+        }
     }
 
     /// Appends how quickly the agents reconnected after each node died or shut down.
@@ -265,6 +293,8 @@ impl Summary {
             self.ends.iter().map(|(how, count)| (how.json.as_str(), *count)).collect();
         let seconds = |percent| self.quantile(percent).map(|took| took.as_secs_f64());
         let [half, most, all] = [50, 99, 100].map(seconds);
+        let latency =
+            |percentile| self.outcomes.latency(percentile).map(|(it, _)| it.as_secs_f64());
         let nodes = self
             .cluster_stats
             .nodes
@@ -302,6 +332,8 @@ impl Summary {
             "deaths": self.deaths,
             "hits": self.hits,
             "faults": { "drawn": self.effective.1, "befell": self.effective.0 },
+            "whole_run": { "failed": self.outcomes.failed.len(), "median_s": latency(50), "p99_s": latency(99), "max_s": latency(100) },
+            "known_failures": self.known_failures,
             "phases": self.phases.json(),
             "ended": {
                 "at_s": super::print::seconds(self.cluster_stats.at),

@@ -1,6 +1,7 @@
 //! The part of the swarm's summary that shows how much the invariants have required.
 
-use crate::check::{self, VerdictReport, Verdicts};
+use super::summary::pluralize;
+use crate::check::{self, KnownFailure, VerdictReport, Verdicts};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -39,6 +40,7 @@ impl VerdictTotals {
             share(&self.sum.requests_before_heal),
             share(&self.sum.visits),
         ));
+        lines.extend(known_failure_lines(&self.sum.known_failures));
         lines
     }
 
@@ -51,6 +53,7 @@ impl VerdictTotals {
             row["seeds"] = seeds.into();
             report["invariants"][invariant.name] = row;
         }
+        report["known_failures"] = json!(self.sum.known_failures);
         report["visits"] = verdicts_json(&self.sum.visits);
         report["requests"] = verdicts_json(&self.sum.requests);
         report["requests_before_heal"] = verdicts_json(&self.sum.requests_before_heal);
@@ -60,6 +63,20 @@ impl VerdictTotals {
         let seeds = self.seeds.get(&number).copied().unwrap_or_default();
         (seeds, self.sum.invariants.get(&number).cloned().unwrap_or_default())
     }
+}
+
+/// Describes how many requests each known failure has failed.
+pub(super) fn known_failure_lines(
+    counts: &BTreeMap<KnownFailure, u64>,
+) -> impl Iterator<Item = String> {
+    counts.iter().map(|(failure, count)| {
+        let name = json!(failure);
+        format!(
+            "known failure {}: Pico failed {} because of a defect that is not fixed yet",
+            name.as_str().unwrap_or_default(),
+            pluralize(*count, "request")
+        )
+    })
 }
 
 fn share(verdicts: &Verdicts) -> String {

@@ -5,6 +5,7 @@ use super::clock::{Clock, WallClock};
 use super::net::{Datagram, DialOutcome, Dialling, Incoming, Socket};
 use super::rng::Rng;
 use super::scheduled::Readiness;
+use super::tap::Taps;
 use super::turn::DriverTurn;
 use super::udp::Udp;
 use super::world::{ProcessInstance, Shared};
@@ -67,6 +68,8 @@ pub(super) struct Sockets<L> {
     pub(super) handshakes: PendingHandshakes,
     /// The production scheduler. Without it, the driver serves `ready` in a random order.
     pub(super) scheduler: Option<Scheduler<L>>,
+    /// The taps on the connections of a node or an agent.
+    pub(super) taps: Option<Taps>,
 }
 
 #[derive(Debug)]
@@ -176,8 +179,14 @@ impl<H: Host> Driver<H> {
             tls: None,
             handshakes: PendingHandshakes::default(),
             scheduler: None,
+            taps: None,
         };
         Self { host, sockets }
+    }
+
+    /// Makes the driver record the handshakes and calls that its state machine sends.
+    pub(super) fn install_taps(&mut self) {
+        self.sockets.taps = Some(Taps::default());
     }
 
     /// Makes the driver read and write in the production order. Some drivers get smaller bursts
@@ -222,6 +231,7 @@ where
             }
             Delivery::Dialled(DialOutcome::Unreachable { conn, fault, cause, .. }) => {
                 if sockets.conns.remove(conn).is_some() {
+                    sockets.taps.iter_mut().for_each(|taps| taps.close(conn));
                     sockets.push(Input::Unreachable { conn, fault }, cause);
                 }
             }
@@ -268,6 +278,7 @@ where
         turn.drop_late_handshakes();
         turn.receive_flows(&self.host);
         let deadline = drive(&mut self.host, clock.local(now), &mut turn);
+        turn.tap_unsent(&self.host);
         let has_changed_ports = turn.change_ports(&mut self.host);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
         let events = std::iter::from_fn(|| self.host.poll_event());
@@ -291,7 +302,7 @@ where
         net.unlisten(self.sockets.id, None);
         for (id, conn) in self.sockets.conns.iter() {
             match conn.line {
-                Line::Dialling(dialling) => net.cancel(dialling),
+                Line::Dialling(dialling) => net.cancel(now, dialling),
                 Line::Udp => {}
                 Line::Open(socket) if self.host.is_raw(id) => net.close(now, socket, cause, events),
                 Line::Open(socket) => net.close_on_exit(now, socket, cause, events),
@@ -436,6 +447,9 @@ impl<L> Sockets<L> {
     /// that ID for release.
     pub(super) fn drop_conn(&mut self, conn: ConnId) -> Option<Conn> {
         let held = self.conns.remove(conn)?;
+        if let Some(taps) = &mut self.taps {
+            taps.close(conn);
+        }
         if let Origin::Accepted(..) = held.channel.origin() {
             self.freed.push(conn);
         }

@@ -23,6 +23,7 @@ mod ports;
 mod rng;
 mod scheduled;
 mod slab;
+mod tap;
 mod trace;
 mod turn;
 mod udp;
@@ -31,7 +32,9 @@ mod world;
 
 pub use clock::START_UNIX_SECS;
 pub use flow_log::{FlowDecision, ObservedFlow};
+pub use net::history::{Connection, History, NEVER, SocketId};
 pub use net::{CapturedDatagram, Counts, Incident, Net};
+pub use tap::{Call, Capture};
 pub use trace::{Entry, Step, Trace};
 pub use udp::SMALL_FLOW_TABLE;
 pub use world::{Location, World};

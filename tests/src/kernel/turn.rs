@@ -5,6 +5,7 @@ use super::driver::{Conn, Delivery, Line, Sockets};
 use super::net::{Datagram, Incoming, Read, Socket};
 use super::rng::Rng;
 use super::scheduled::Readiness;
+use super::tap::{Recorder, Taps};
 use super::trace::about_input;
 use super::udp::Udp;
 use super::world::{Event, Shared};
@@ -87,6 +88,9 @@ where
             self.next_random(host)
         }?;
         self.inputs += 1;
+        if let Input::Sent { conn, count } = input {
+            self.tap(host, conn, count);
+        }
         self.out.trace.input(&self.sockets.name, &input, cause);
         Some(input)
     }
@@ -94,6 +98,9 @@ where
     fn act(&mut self, host: &H, action: Action<H::Letter>) {
         self.out.trace.action(&self.sockets.name, &action);
         let scheduled = self.sockets.scheduler.is_some();
+        if let Action::Write(conn) = action {
+            self.tap(host, conn, 0);
+        }
         match action {
             Action::Dial { conn, to, .. } if host.socket_options(conn).udp => {
                 self.connect_udp(conn, to);
@@ -136,6 +143,22 @@ where
 }
 
 impl<L: Debug + 'static> DriverTurn<'_, L> {
+    /// Passes the new bytes in a connection's send buffer to its tap.
+    fn tap(&mut self, host: &impl Host, conn: ConnId, sent: usize) {
+        if let Some(taps) = &mut self.sockets.taps {
+            let socket = (self.sockets.id, conn);
+            let recorder = Recorder { capture: &mut self.out.capture, socket, now: self.now };
+            taps.read(host.outbox(conn), sent, recorder);
+        }
+    }
+
+    /// Taps what was appended to send buffers that were not empty, and so needed no `Action::Write`.
+    pub(super) fn tap_unsent(&mut self, host: &impl Host) {
+        for conn in self.sockets.taps.as_ref().map(Taps::unsent).unwrap_or_default() {
+            self.tap(host, conn, 0);
+        }
+    }
+
     fn next_random(&mut self, host: &impl Host<Letter = L>) -> Option<(Input<L>, u64)> {
         self.sockets
             .inbox
@@ -302,7 +325,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     fn close(&mut self, conn: ConnId) {
         let Some(held) = self.sockets.drop_conn(conn) else { return };
         match held.line {
-            Line::Dialling(dialling) => self.out.net.cancel(dialling),
+            Line::Dialling(dialling) => self.out.net.cancel(self.now, dialling),
             Line::Udp => self.sockets.udp.close(self.now, conn),
             Line::Open(socket) => {
                 self.out.net.close(self.now, socket, self.turn, &mut self.out.events);

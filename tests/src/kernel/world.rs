@@ -8,8 +8,8 @@ use super::faults::Plan;
 use super::net::{Datagram, DialOutcome, Dialling, Landed, Net, Socket};
 use super::rng::Rng;
 use super::trace::Trace;
-use super::{MachineId, ProcessId};
-use crate::case::{Case, Member};
+use super::{Capture, MachineId, ProcessId};
+use crate::case::{Case, Member, Role};
 use crate::draw::Draw as _;
 use bytes::BytesMut;
 use core::any::Any;
@@ -89,6 +89,7 @@ pub(super) struct Shared {
     pub(super) has_small_flow_tables: bool,
     pub(super) flow_decisions: Vec<(MachineId, super::FlowDecision)>,
     pub(super) net: Net,
+    pub(super) capture: Capture,
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
     pub(super) log_events: Vec<(Instant, MachineId, LogEvent)>,
@@ -147,6 +148,7 @@ impl World {
             locations: BTreeMap::new(),
             out: Shared {
                 net,
+                capture: Capture::default(),
                 events: Events::new(),
                 trace,
                 log_events: Vec::new(),
@@ -206,6 +208,9 @@ impl World {
         let instance = ProcessInstance { process: location.process, restarts };
         let clocks = (clock, self.plan.wall_clock(process.member));
         let mut driver = Box::new(Driver::new(host, id, instance, name, clocks, rng.split()));
+        if matches!(process.member.role, Role::Node | Role::Agent) {
+            driver.install_taps();
+        }
         if self.plan.has_production_order() {
             driver.use_production_order();
         }
@@ -435,7 +440,7 @@ impl World {
             }
             Event::Syn(dialling) => net.receive_syn(now, dialling, events),
             Event::Refuse(dialling) => {
-                let dialled = net.refuse(dialling);
+                let dialled = net.refuse(now, dialling);
                 self.dialled(dialled);
             }
             Event::SynAck(dialling, link) => {

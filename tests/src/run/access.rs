@@ -252,10 +252,7 @@ impl Run {
         let shape = &self.case.shape;
         // A direct connection is refused with a reset, which names no reason.
         let is_direct = visit.way.is_some_and(TcpWay::is_direct);
-        let is_limited = shape.limits_clients() && (is_direct || visit.refusal == Some(429));
-        // The agent that a quota has kept out needs time to replace a lost tunnel.
-        let lacks_tunnel = shape.limits_tunnels() && !self.is_fault_free();
-        is_limited || lacks_tunnel && (is_direct || visit.refusal == Some(502))
+        shape.limits_clients() && (is_direct || visit.refusal == Some(429))
     }
 
     /// Returns whether a rule may be the reason why a visit was refused. Invariant 25 checks those

@@ -130,8 +130,7 @@ impl Run {
             started,
             stop_requested,
             ended,
-            has_drained: false,
-            has_lost_power: false,
+            exit: None,
         });
     }
 
@@ -329,8 +328,7 @@ impl Run {
                 started,
                 stop_requested,
                 ended,
-                has_drained: false,
-                has_lost_power: false,
+                exit: None,
             };
             self.instances.begin(instance);
         }

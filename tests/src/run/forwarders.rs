@@ -18,7 +18,8 @@ use std::sync::Arc;
 /// The forwarder of one connection. Connections differ in their tokens, so each has its own.
 #[derive(Debug)]
 pub struct Forwarding {
-    machine: MachineId,
+    /// The forwarder's state machine.
+    pub machine: MachineId,
     /// The forwarder's memory for buffers.
     pub budget: MemoryBudget,
     /// What the forwarder has reported, as of the end of its client's connections.

@@ -1,13 +1,16 @@
 //! Records every process that took part in a run. A host that restarts has one record per start.
 
 use crate::case::{Member, Role};
-use crate::kernel::{MachineId, ProcessId};
+use crate::kernel::{MachineId, NEVER, ProcessId};
 use pico_core::Instant;
+use std::collections::BTreeMap;
 
 /// The records of all processes of a run, both running and exited.
 #[derive(Debug, Default)]
 pub struct Instances {
     all: Vec<Instance>,
+    /// The index of each state machine's process.
+    owners: BTreeMap<MachineId, usize>,
 }
 
 /// One lifetime of a simulated host's process, from its start to its exit.
@@ -32,16 +35,37 @@ pub struct Instance {
     pub stop_requested: Option<Instant>,
     /// When the process exited.
     pub ended: Option<Instant>,
-    /// Whether the process exited at the end of a graceful shutdown.
-    pub has_drained: bool,
-    /// Whether the process ended because its host lost power.
-    pub has_lost_power: bool,
+    /// Why the process exited.
+    pub exit: Option<Exit>,
+}
+
+/// The ways in which a process can exit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Exit {
+    /// A graceful shutdown has finished.
+    Drained,
+    /// A fault has killed the process.
+    Crash,
+    /// The host has lost power.
+    PowerLoss,
+    /// The process has exited by itself.
+    Unrequested,
 }
 
 impl Instance {
     /// Returns whether the process is still running.
     pub const fn is_alive(&self) -> bool {
         self.ended.is_none()
+    }
+
+    /// Returns when the process was asked to shut down or else exited, or [`NEVER`].
+    pub fn stopped_at(&self) -> Instant {
+        self.stop_requested.or(self.ended).unwrap_or(NEVER)
+    }
+
+    /// Returns whether the process had neither exited nor started to shut down by a time.
+    pub fn serves_until(&self, at: Instant) -> bool {
+        at < self.stopped_at()
     }
 
     /// Returns whether the process ran at any time from `from` to `to`.
@@ -86,10 +110,11 @@ impl Instances {
 
     /// Returns the process that owns this state machine.
     pub fn owner_of(&self, machine: MachineId) -> Option<&Instance> {
-        self.all.iter().find(|instance| instance.machines.contains(&machine))
+        self.owners.get(&machine).map(|index| &self.all[*index])
     }
 
     pub(super) fn begin(&mut self, instance: Instance) {
+        self.owners.extend(instance.machines.iter().map(|machine| (*machine, self.all.len())));
         self.all.push(instance);
     }
 

@@ -25,8 +25,8 @@ mod login;
 mod monitor;
 mod nodes;
 mod operator_agents;
+mod outcomes;
 mod ports;
-mod recovery;
 mod resolver;
 mod revocations;
 mod schedule;
@@ -35,26 +35,27 @@ mod stats;
 mod tcp;
 mod tls;
 mod tokens;
-mod tunnel_history;
 mod tunnels;
 mod udp_clients;
 mod vendor;
+mod views;
 
 pub use administration::Administration;
 pub use forwarders::Forwarding;
 pub use history::{Attempt, WEBHOOK_DELAY};
-pub use instances::{Instance, Instances};
+pub use instances::{Exit, Instance, Instances};
+pub use outcomes::Outcomes;
 pub use revocations::{Confirmation, RevocationRecord, parse_revocation};
 pub use stats::{ClusterStats, GossipStats, Reconnection};
 pub use tls::HANDSHAKES;
 pub use tokens::Credentials;
-pub use tunnels::Tunnels;
+pub use tunnels::{Tunnel, Tunnels};
 
-use crate::actors::{Balancer, CLUSTER_PATHS, Client, ProxiedConn, Request, Workload};
+use crate::actors::{Balancer, CLUSTER_PATHS, Client, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
 use crate::check::{self, Disruption, InvariantChecker, VerdictCounter, Violation};
 use crate::gossip::Peer;
-use crate::kernel::{MachineId, Trace, World};
+use crate::kernel::{MachineId, NEVER, Trace, World};
 use core::cell::OnceCell;
 use core::time::Duration;
 use intruder::Intruder;
@@ -85,12 +86,15 @@ pub struct Run {
     pub forwarders: BTreeMap<u64, Forwarding>,
     /// What the operator and the users have configured, in a case with `init`.
     pub administration: Administration,
+    /// The tunnels so far.
+    pub tunnels: Tunnels,
     /// How often each invariant has been judged and excused.
     pub verdicts: VerdictCounter,
     /// The disruptions that the case schedules. The checkers compute them on first use.
     pub(crate) scheduled_disruptions: OnceCell<Vec<Disruption>>,
-    pub(crate) tunnel_history: tunnel_history::TunnelHistory,
-    pub(crate) recoveries: recovery::Recoveries,
+    /// All disruptions so far. The checkers compute them on first use in each round of checks.
+    pub(crate) disruptions: OnceCell<Vec<Disruption>>,
+    pub(crate) views: views::Views,
     pub(crate) operator_agents: operator_agents::OperatorAgents,
     schedule: Schedule,
     monitor: monitor::Monitor,
@@ -102,7 +106,7 @@ pub struct Run {
     /// The state machines of TCP clients and services, which run beside the HTTP ones.
     tcp_machines: Vec<(Member, MachineId)>,
     /// The state machine of the browsers, if the case has login.
-    browsers: Option<MachineId>,
+    pub(crate) browsers: Option<MachineId>,
     /// The clients of the login provider on all nodes.
     provider_clients: Vec<MachineId>,
     /// The versions of the endpoint rules that each node has had.
@@ -171,8 +175,9 @@ impl Run {
             phase: Phase::Chaos,
             verdicts: VerdictCounter::default(),
             scheduled_disruptions: OnceCell::new(),
-            tunnel_history: tunnel_history::TunnelHistory::default(),
-            recoveries: recovery::Recoveries::default(),
+            disruptions: OnceCell::new(),
+            views: views::Views::default(),
+            tunnels: Tunnels::default(),
             schedule: Schedule::of(&case),
             monitor: monitor::Monitor::default(),
             administration: Administration::new(&seed, &case.shape),
@@ -310,6 +315,9 @@ impl Run {
         self.advance(self.case.shape.drain_delay.0 + self.case.shape.grace_period.0 + DRAIN_SLACK);
         self.phase = Phase::Over;
         self.check_invariants();
+        if self.violation.is_none() {
+            self.violation = check::unmet_expectation(self);
+        }
     }
 
     /// Runs the simulation until the clients are due to start.
@@ -399,20 +407,13 @@ impl Run {
     /// Returns the simulated host at the other end of a connection. If that is the load balancer,
     /// returns the host behind it.
     pub fn peer(&self, machine: MachineId, conn: ConnId) -> Option<Member> {
-        let (far, other) = self.world.net().other_end(machine, conn)?;
-        let instance = self.instances.owner_of(far)?;
-        if instance.member.role != Role::Balancer {
-            return Some(instance.member);
-        }
-        let proxied_conns = self.world.host::<Balancer>(far).proxied_conns();
-        let through = |proxied: &&ProxiedConn| {
-            proxied.front == other || proxied.dials.iter().any(|(_, back)| *back == other)
-        };
-        let proxied = proxied_conns.iter().find(through)?;
-        let last = proxied.dials.last()?.1;
-        let onward = if proxied.front == other { last } else { proxied.front };
-        let (peer, _) = self.world.net().other_end(far, onward)?;
-        self.instances.owner_of(peer).map(|instance| instance.member)
+        let (far, _) = self.follow((machine, conn)).1?;
+        self.instances.owner_of(far).map(|instance| instance.member)
+    }
+
+    /// Returns when a node closed its proxy port or exited, or [`NEVER`].
+    pub fn ports_closed_at(&self, node: &Instance) -> Instant {
+        self.world.proxy_port_closed_at(node.workers()).or(node.ended).unwrap_or(NEVER)
     }
 
     /// Returns whether a fault or packet loss has affected a connection, or its continuation behind
@@ -448,8 +449,9 @@ impl Run {
         if self.violation.is_some() {
             return;
         }
-        self.tunnel_history.update(&self.world, &self.instances);
-        self.observe_recovery();
+        self.observe_tunnels();
+        self.observe_views();
+        self.disruptions.take();
         let mut checkers = core::mem::take(&mut self.checkers);
         self.violation = checkers.iter_mut().find_map(|checker| {
             self.verdicts.select(checker.invariant().number);

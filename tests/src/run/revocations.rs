@@ -158,15 +158,8 @@ impl Run {
         }
     }
 
-    /// Makes the operator remove an agent's revocations that a node with a wrong date has received.
-    /// Such a node accepts the operator's cached token until it detects the jump of its clock.
+    /// Makes the operator remove an agent's revocations, which a clock that was ahead has postdated.
     fn remove_postdated(&mut self, agent: Member) {
-        let has_wrong_date = |at| {
-            self.case.faults.iter().any(|fault| {
-                matches!(fault, Fault::WrongDate { who, back: false, .. }
-                    if self.case.shape.selects(who, Member { role: Role::Node, at }))
-            })
-        };
         let is_pending = |path: &String| {
             let last = self.queries().iter().rfind(|it| it.path == *path);
             last.is_some_and(|it| self.world.now().since(it.began) < REMOVE_FOR)
@@ -174,7 +167,6 @@ impl Run {
         let postdated = self.queries().iter().filter(|it| {
             it.method == Method::POST
                 && it.path.split('&').next() == Some(revocation_path(agent).as_str())
-                && has_wrong_date(it.to)
         });
         if let Some(path) = postdated.map(|it| it.path.clone()).find(|path| !is_pending(path)) {
             self.remove_revocation(path);

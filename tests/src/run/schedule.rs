@@ -1,7 +1,7 @@
 //! Schedules and injects process-level faults, such as crashes, restarts and shutdowns.
 
 use super::boot::StartAs;
-use super::{CHECK_INTERVAL, Run, at};
+use super::{CHECK_INTERVAL, Exit, Run, at};
 use crate::case::{Case, Fault, Member, Role, Span};
 use crate::gossip;
 use core::iter::successors;
@@ -194,6 +194,7 @@ impl Run {
             let next = self.schedule.next_at().unwrap_or(end);
             let pause = (self.world.now() + CHECK_INTERVAL).min(end).min(next);
             self.world.run(pause, |_| false);
+            self.disruptions.take();
             super::SIMULATED.store(pause.as_nanos(), Ordering::Relaxed);
             self.churn();
             self.renew_tokens();
@@ -300,22 +301,9 @@ impl Run {
     }
 
     fn execute(&mut self, member: Member, action: ProcessAction) {
-        let now = self.world.now();
         match action {
-            ProcessAction::Crash { back, renamed } => {
-                let Some(instance) = self.instances.current_mut(member) else { return };
-                instance.ended = Some(now);
-                self.world.crash(instance.process);
-                self.schedule_restart(member, back, renamed);
-            }
-            ProcessAction::PowerOff { back } => {
-                let Some(instance) = self.instances.current_mut(member) else { return };
-                instance.ended = Some(now);
-                instance.has_lost_power = true;
-                self.world.power_off(instance.process);
-                self.disk(member).inspect(|disk| disk.lose_power());
-                self.schedule_restart(member, back, false);
-            }
+            ProcessAction::Crash { back, renamed } => self.end(member, Exit::Crash, back, renamed),
+            ProcessAction::PowerOff { back } => self.end(member, Exit::PowerLoss, back, false),
             ProcessAction::Stop { back } => self.stop(member, back),
             ProcessAction::Start { renamed } => {
                 if self.instances.current(member).is_none() {
@@ -358,7 +346,17 @@ impl Run {
         self.boot(member, start_as);
     }
 
-    fn schedule_restart(&mut self, member: Member, back: Option<Span>, renamed: bool) {
+    /// Ends a host's process if it is running, and schedules its restart.
+    fn end(&mut self, member: Member, exit: Exit, back: Option<Span>, renamed: bool) {
+        let Some(instance) = self.instances.current_mut(member) else { return };
+        instance.ended = Some(self.world.now());
+        instance.exit = Some(exit);
+        if exit == Exit::PowerLoss {
+            self.world.power_off(instance.process);
+            self.disk(member).inspect(|disk| disk.lose_power());
+        } else {
+            self.world.crash(instance.process);
+        }
         self.schedule.stopping.retain(|(stopping, _)| *stopping != member);
         if let Some(back) = back {
             let at = self.world.now() + back.0;
@@ -405,22 +403,16 @@ impl Run {
                 instance.machines.iter().all(|machine| self.world.is_done(*machine))
                     && !self.is_writing(instance)
             });
-            if !done {
+            if done {
+                self.end(member, Exit::Drained, back, false);
+            } else {
                 self.schedule.stopping.push((member, back));
-                continue;
-            }
-            let now = self.world.now();
-            if let Some(instance) = self.instances.current_mut(member) {
-                instance.has_drained = true;
-                instance.ended = Some(now);
-                self.world.crash(instance.process);
-                self.schedule_restart(member, back, false);
             }
         }
         self.reap_unrequested();
     }
 
-    /// Terminates nodes that stopped on their own, for example after detecting a duplicate node ID.
+    /// Terminates nodes that have stopped on their own. Invariant 49 judges their reasons.
     fn reap_unrequested(&mut self) {
         let nodes = self.instances.alive().filter(|instance| instance.member.role == Role::Node);
         let done = |instance: &&super::Instance| {
@@ -429,7 +421,7 @@ impl Run {
         };
         let done: Vec<Member> = nodes.filter(done).map(|instance| instance.member).collect();
         for member in done {
-            self.execute(member, ProcessAction::Crash { back: None, renamed: false });
+            self.end(member, Exit::Unrequested, None, false);
         }
     }
 }

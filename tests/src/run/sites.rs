@@ -174,9 +174,9 @@ impl Run {
     /// Returns the indexes of the nodes that users connect to. Like DNS with health checks, the list
     /// omits the nodes that are not ready, unless none is.
     pub(super) fn nodes_in_dns(&self) -> Vec<usize> {
-        let serving = gossipers::running(self).into_iter().filter(|node| {
-            node.stop_requested.is_none() && self.recoveries.ready_at(node).is_some()
-        });
+        let serving = gossipers::running(self)
+            .into_iter()
+            .filter(|node| node.stop_requested.is_none() && self.views.ready_at(node).is_some());
         let nodes: Vec<_> = serving.map(|node| node.member.at).collect();
         if nodes.is_empty() { vec![0] } else { nodes }
     }

@@ -1,10 +1,9 @@
 //! Cluster statistics at the end of a run, and agent reconnection times after a node is lost.
 
-use super::{Instance, Phase, Run, Tunnels};
+use super::{Instance, Phase, Run, Tunnel};
 use crate::case::Role;
 use core::time::Duration;
 use pico_core::{Instant, gossip};
-use std::collections::BTreeMap;
 
 /// A snapshot of the cluster after the load has ended and before the final shutdown.
 #[derive(Clone, Debug)]
@@ -53,10 +52,6 @@ pub struct Reconnection {
     /// When the last of the reconnected agents regained its previous number of tunnels.
     pub last: Option<Instant>,
 }
-
-/// The history of an agent's tunnels: the time of each change, and the tunnels that the agent had
-/// afterward.
-type TunnelHistory = Vec<(Instant, Tunnels)>;
 
 impl Run {
     /// Returns the cluster snapshot taken after the load ended. If the load has not ended, takes a
@@ -111,7 +106,6 @@ impl Run {
             Phase::Chaos | Phase::Healed | Phase::Idle => self.world.now(),
             Phase::Stopping | Phase::Over => self.cluster_stats().at,
         };
-        let agents = self.agents_at();
         let nodes = self.instances.of(Role::Node).filter(|instance| !instance.foreign);
         let ends = nodes
             .filter_map(|instance| Some((instance, instance.stop_requested.or(instance.ended)?)));
@@ -124,20 +118,24 @@ impl Run {
                 back: 0,
                 last: None,
             };
-            for (agent, history) in &agents {
-                let lived = agent.ended.is_none_or(|ended| ended > at);
-                let before = history.iter().take_while(|(when, _)| *when <= at).last();
-                let before = before.map(|(_, before)| before).filter(|_| lived);
-                let Some(before) = before.filter(|before| before.is_at(&instance.name)) else {
+            for agent in self.instances.of(Role::Agent) {
+                let is_elsewhere =
+                    |tunnel: &&Tunnel| !instance.machines.contains(&tunnel.node_socket.0);
+                let count_elsewhere =
+                    |at| self.open_tunnels(agent, at).filter(is_elsewhere).count();
+                let just_before = Instant::ZERO + at.since(Instant::from_nanos(1));
+                let before = self.open_tunnels(agent, just_before).count();
+                if before == count_elsewhere(just_before) {
                     continue;
-                };
+                }
                 of.agents += 1;
-                let mut after = history
-                    .iter()
-                    .filter(|(when, there)| *when > at && there.count() >= before.count());
-                if let Some((when, _)) = after.next() {
+                let mut opened =
+                    self.tunnels.of(self.endpoint_of(agent.member)).map(|it| it.opened);
+                if let Some(when) =
+                    opened.find(|when| *when > at && count_elsewhere(*when) >= before)
+                {
                     of.back += 1;
-                    of.last = of.last.max(Some(*when));
+                    of.last = of.last.max(Some(when));
                 }
             }
             of
@@ -146,22 +144,5 @@ impl Run {
             reconnections.filter(|of| of.agents > 0).collect();
         reconnections.sort_by_key(|of| of.at);
         reconnections
-    }
-
-    /// Returns the tunnel history of each agent process.
-    fn agents_at(&self) -> Vec<(&Instance, TunnelHistory)> {
-        let mut agents: BTreeMap<_, _> = self
-            .instances
-            .of(Role::Agent)
-            .map(|instance| (instance.machines[0], (instance, TunnelHistory::new())))
-            .collect();
-        for (at, machine, event) in self.world.log_events() {
-            let Some((_, history)) = agents.get_mut(machine) else { continue };
-            let mut there = history.last().map(|(_, there)| there.clone()).unwrap_or_default();
-            if there.apply(event) {
-                history.push((*at, there));
-            }
-        }
-        agents.into_values().collect()
     }
 }

@@ -28,6 +28,14 @@ impl Run {
         machines.map(|(member, machine)| (*member, self.world.host::<TcpPeer>(*machine)))
     }
 
+    /// Iterates over the finished connections of all clients, each with its host and state machine.
+    pub fn tcp_client_records(&self) -> impl Iterator<Item = (Member, MachineId, &TcpRecord)> {
+        let clients = self.tcp_machines.iter().filter(|(host, _)| host.role == Role::Client);
+        clients.flat_map(|&(host, machine)| {
+            self.world.host::<TcpPeer>(machine).records().iter().map(move |it| (host, machine, it))
+        })
+    }
+
     /// Describes a client's finished connection as a visit.
     pub fn tcp_visit(&self, record: &TcpRecord) -> Visit {
         let (id, way) = (record.id, self.tcp_way(record.id));

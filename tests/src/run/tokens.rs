@@ -22,7 +22,7 @@ pub struct Credentials {
 
 impl Run {
     /// Returns whether all ports of the nodes require signed tokens.
-    pub(super) fn requires_tokens(&self) -> bool {
+    pub(crate) fn requires_tokens(&self) -> bool {
         !self.case.shape.token_lifetime.0.is_zero() && !self.case.shape.gossip_only
     }
 

@@ -1,55 +1,130 @@
-//! Tracks an agent's tunnels from the events that the agent reports.
+//! The tunnels of a run, as seen on the network.
 
-use pico_core::log_event::LogEvent;
+use super::{Instance, Run};
+use crate::actors::{Balancer, ProxiedConn};
+use crate::case::{Member, Role};
+use crate::kernel::{NEVER, SocketId};
+use pico_core::Instant;
+use std::collections::BTreeMap;
 
-/// The nodes to which an agent with a single listener has tunnels, oldest tunnel first.
-///
-/// A node can appear twice if it restarted and the agent has not yet detected that the old tunnel
-/// is dead.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Tunnels(Vec<String>);
+/// All tunnels that nodes have granted so far, and those that a quota has refused.
+#[derive(Debug, Default)]
+pub struct Tunnels {
+    all: Vec<Tunnel>,
+    /// The index of each tunnel, by the node's socket.
+    by_socket: BTreeMap<SocketId, usize>,
+    /// The indexes of the tunnels that are not shortcuts, by endpoint.
+    by_endpoint: BTreeMap<String, Vec<usize>>,
+    /// When a node responded to an agent with status 429.
+    over_quota: Vec<(Instant, Member)>,
+    /// The number of captured responses that have been read.
+    read: usize,
+}
+
+/// A tunnel or a shortcut.
+#[derive(Debug)]
+pub struct Tunnel {
+    /// The endpoint ID.
+    pub endpoint: String,
+    /// The host of the agent or, for a spliced shortcut, of the splicing node.
+    pub agent: Member,
+    /// The agent's socket.
+    pub agent_socket: SocketId,
+    /// The node's socket.
+    pub node_socket: SocketId,
+    /// The indexes of the tunnel's connections: one, or two through a load balancer.
+    pub legs: Vec<usize>,
+    /// When the node granted the tunnel.
+    pub opened: Instant,
+}
 
 impl Tunnels {
-    /// Applies an event from the agent. Returns whether the set of tunnels changed.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "few events concern tunnels")]
-    pub fn apply(&mut self, event: &LogEvent) -> bool {
-        let before = self.0.clone();
-        match event {
-            LogEvent::Online { node, .. } => self.0 = vec![node.clone()],
-            LogEvent::TunnelUp { node, .. } => self.0.push(node.clone()),
-            LogEvent::TunnelDown { node, .. } => self.remove(node),
-            // An agent that moves away from a node keeps the tunnel if it is the only one, until
-            // the replacement is connected.
-            LogEvent::Moving { node, .. } if self.0.len() > 1 => self.remove(node),
-            LogEvent::Offline { .. } => self.0.clear(),
-            _ => {}
+    /// Iterates over the past and present tunnels of an endpoint, without shortcuts, oldest first.
+    pub fn of(&self, endpoint: &str) -> impl DoubleEndedIterator<Item = &Tunnel> {
+        self.by_endpoint.get(endpoint).into_iter().flatten().map(|index| &self.all[*index])
+    }
+
+    /// Returns the tunnel or shortcut that ends at a node's socket.
+    pub fn at(&self, socket: SocketId) -> Option<&Tunnel> {
+        self.by_socket.get(&socket).map(|index| &self.all[*index])
+    }
+
+    /// Iterates over the refusals of tunnels by a quota, each with its time and the agent's host.
+    pub fn over_quota(&self) -> impl Iterator<Item = (Instant, Member)> {
+        self.over_quota.iter().copied()
+    }
+}
+
+impl Run {
+    /// Records the tunnels that nodes have granted or refused since the last call.
+    pub(super) fn observe_tunnels(&mut self) {
+        let capture = self.world.capture();
+        for response in &capture.responses[self.tunnels.read..] {
+            let (legs, Some(agent_socket)) = self.follow(response.socket) else { continue };
+            let Some(registration) = capture.registrations.get(&agent_socket) else { continue };
+            let history = self.world.net().history();
+            let agent = history[*legs.last().expect("the socket has a connection")].from;
+            let tunnels = &mut self.tunnels;
+            if response.status == 429 {
+                tunnels.over_quota.push((response.at, agent));
+            }
+            if response.status != 101 {
+                continue;
+            }
+            let endpoint = registration.endpoint.clone();
+            if !registration.is_shortcut {
+                tunnels.by_endpoint.entry(endpoint.clone()).or_default().push(tunnels.all.len());
+            }
+            tunnels.by_socket.insert(response.socket, tunnels.all.len());
+            tunnels.all.push(Tunnel {
+                endpoint,
+                agent,
+                agent_socket,
+                node_socket: response.socket,
+                legs,
+                opened: response.at,
+            });
         }
-        before != self.0
+        self.tunnels.read = capture.responses.len();
     }
 
-    /// Returns whether the agent has at least one tunnel.
-    pub fn is_online(&self) -> bool {
-        !self.0.is_empty()
+    /// Follows a socket's connection, also through the load balancer. Returns the indexes of the
+    /// connections in that order, and the socket at the far end if there is one.
+    pub fn follow(&self, socket: SocketId) -> (Vec<usize>, Option<SocketId>) {
+        let history = self.world.net().history();
+        let mut legs: Vec<_> = history.index_of(socket).into_iter().collect();
+        let far = history.other_end(socket);
+        let is_balancer = |(machine, _): &SocketId| {
+            self.instances.owner_of(*machine).is_some_and(|it| it.member.role == Role::Balancer)
+        };
+        let Some((balancer, conn)) = far.filter(is_balancer) else { return (legs, far) };
+        let onward = |proxied: &ProxiedConn| {
+            let (_, back) = *proxied.dials.last()?;
+            (proxied.front == conn).then_some(back).or((back == conn).then_some(proxied.front))
+        };
+        let all = self.world.host::<Balancer>(balancer).proxied_conns();
+        let Some(onward) = all.iter().rev().find_map(onward) else { return (legs, None) };
+        legs.extend(history.index_of((balancer, onward)));
+        (legs, history.other_end((balancer, onward)))
     }
 
-    /// Returns whether the agent has a tunnel to this node.
-    pub fn is_at(&self, node: &str) -> bool {
-        self.0.iter().any(|at| at == node)
+    /// Returns when either end or the load balancer closed a tunnel, or [`NEVER`].
+    pub fn closed_at(&self, tunnel: &Tunnel) -> Instant {
+        let history = self.world.net().history();
+        tunnel.legs.iter().map(|leg| history[*leg].first_closed()).min().unwrap_or(NEVER)
     }
 
-    /// Returns whether the agent is online and all its tunnels go to this node.
-    pub fn is_only_at(&self, node: &str) -> bool {
-        self.is_online() && self.0.iter().all(|at| at == node)
+    /// Iterates over the tunnels that the load's agent in a process had open at a time.
+    pub fn open_tunnels(&self, agent: &Instance, at: Instant) -> impl Iterator<Item = &Tunnel> {
+        let machine = agent.machines[0];
+        self.tunnels.of(self.endpoint_of(agent.member)).filter(move |tunnel| {
+            tunnel.agent_socket.0 == machine
+                && (tunnel.opened..self.closed_at(tunnel)).contains(&at)
+        })
     }
 
-    /// Returns the number of tunnels.
-    pub fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    fn remove(&mut self, node: &str) {
-        if let Some(at) = self.0.iter().position(|at| at == node) {
-            self.0.remove(at);
-        }
+    /// Returns the process at the node's end of a tunnel.
+    pub fn node_of(&self, tunnel: &Tunnel) -> &Instance {
+        self.instances.owner_of(tunnel.node_socket.0).expect("a node has granted the tunnel")
     }
 }

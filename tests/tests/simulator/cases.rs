@@ -28,7 +28,16 @@ fn swarm_generates_every_kind_of_fault() {
             drawn.insert(format!("{fault:?}").split(' ').next().unwrap_or_default().to_owned());
         }
     }
-    assert_eq!(drawn.len(), 23, "{drawn:?}");
+    assert_eq!(drawn.len(), 24, "{drawn:?}");
+}
+
+#[test]
+fn every_scenario_with_a_load_has_expectations() {
+    for scenario in pico_sim::scenario::ALL {
+        let Case { shape, expect, .. } = scenario.case();
+        let has_bounds = expect.failed.is_some() && expect.median.is_some() && expect.max.is_some();
+        assert!(shape.gossip_only || has_bounds, "{}", scenario.name);
+    }
 }
 
 #[test]

@@ -1,10 +1,13 @@
-//! Tests that the invariant checkers detect violations. Each test injects more faults than the case
+//! Tests that the invariant checkers detect violations. Most tests inject more faults than the case
 //! that the checkers see declares.
 
 use core::net::SocketAddr;
+use pico_core::node::Message;
 use pico_sim::case::{Case, Chance, Fault, Link, Load, Member, Role, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
+use std::fs;
+use std::path::PathBuf;
 
 /// Creates a run of the case `declared` as modified by `real`. The checkers see only the unmodified
 /// case.
@@ -140,7 +143,106 @@ fn agent_without_a_tunnel_30_seconds_after_a_node_crash_is_a_violation() {
         case.faults.push(cut("agents", "nodes", Span::secs(30), Span::secs(80)));
     });
     let detail = expect_violation(run, 14);
-    assert!(detail.contains("no tunnel yet"), "{detail}");
+    assert!(detail.contains("no tunnel 30 s later"), "{detail}");
+}
+
+#[test]
+fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
+    let case = "
+        shape: { nodes: 4, agents: 140, endpoints: 1, clients: 1, tunnels: 1, workers: 1 }
+        load: { requests: 0, late: 0 }
+        warm-up: 35s
+        faults: [{ fault: crash, who: node-0, at: 40s }]";
+    let run = with_hidden_faults(&parse(case), |case| {
+        case.faults.push(cut("agents", "node-1,node-2", Span::secs(0), Span::secs(60)));
+    });
+    let detail = expect_violation(run, 14);
+    assert!(detail.contains("reconnected to one node"), "{detail}");
+}
+
+#[test]
+fn node_that_exits_by_itself_is_a_violation() {
+    let mut run = Run::new(parse("shape: { nodes: 2 }\nwarm-up: 5s"), Trace::default());
+    run.warm_up();
+    let node = run.instances.of(Role::Node).next().expect("a node").machines[0];
+    run.world.send(node, Message::drain());
+    let detail = expect_violation(run, 49);
+    assert!(detail.contains("node-0 exited by itself"), "{detail}");
+}
+
+/// Two replicas of one endpoint, of which the second loses power.
+const LOST_REPLICA: &str = r#"
+    shape: { agents: 2, endpoints: 1, clients: 1, lanes: 64 }
+    load: { requests: 400, every: 100ms, body-bytes: 200, kinds: [] }
+    faults: [{ fault: power-loss, who: "agent-1,service-1", at: 5s }]"#;
+
+#[test]
+fn lost_replica_excuses_only_the_requests_that_were_sent_to_it() {
+    let run = Run::play(parse(LOST_REPLICA), Trace::default());
+    assert_eq!(run.violation(), None);
+    let requests = run.verdicts.report().requests;
+    assert!((1..=20).contains(&requests.excused()), "{requests:?}");
+}
+
+#[test]
+fn lost_replica_does_not_excuse_errors_of_the_other() {
+    let run = with_hidden_faults(&parse(LOST_REPLICA), |case| {
+        let (at, lasts) = (Span::secs(10), Span::secs(5));
+        case.faults.push(Fault::Sick { who: "service-0".into(), at, lasts });
+    });
+    let detail = expect_violation(run, 19);
+    assert!(detail.contains("503"), "{detail}");
+}
+
+#[test]
+fn unrelated_faults_and_unused_quotas_do_not_excuse_an_outage() {
+    let case = "
+        shape:
+          nodes: 2
+          agents: 12
+          endpoints: 12
+          accept-every: 3h
+          quotas: { upstream.quota.endpoint.tunnels: 10 }
+        load: { requests: 60, every: 500ms, body-bytes: 200, kinds: [] }
+        warm-up: 0s
+        faults:
+          - { fault: drift, who: agent-0, ppm: 1 }
+          - { fault: pause, who: node-1, at: 1s, lasts: 1ms }
+          - { fault: names, who: clients, answer: partial, at: 0s, lasts: 60s }";
+    let detail = expect_violation(Run::new(parse(case), Trace::default()), 6);
+    assert!(detail.contains("no route was available"), "{detail}");
+}
+
+#[test]
+fn no_exemption_lifts_an_expectation() {
+    for (expect, unmet) in [
+        ("{ failed: 100, median: 1s, p99: 30s, max: 30s }", None),
+        ("{ failed: 0 }", Some("expect.failed")),
+        ("{ median: 1us }", Some("expect.median")),
+        ("{ p99: 10ms }", Some("expect.p99")),
+        ("{ max: 5s }", Some("expect.max")),
+    ] {
+        let case = parse(&format!("{LOST_REPLICA}\n    expect: {expect}"));
+        let run = Run::play(case, Trace::default());
+        assert_eq!(run.violation().map(|it| it.invariant.name), unmet, "{expect}");
+    }
+}
+
+#[test]
+fn every_known_failure_occurs_in_its_case() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../known");
+    for file in fs::read_dir(folder).expect("the directory of known failures exists") {
+        let path = file.expect("the directory can be listed").path();
+        let run = Run::play(Case::load(&path).expect("the case is valid"), Trace::default());
+        assert_eq!(run.violation(), None, "{path:?}");
+        let name = path.file_stem().expect("a file").to_string_lossy();
+        let counts = serde_json::json!(run.verdicts.report().known_failures);
+        assert!(counts[&*name].is_u64(), "{name} is fixed, so remove it: {counts}");
+    }
+}
+
+fn parse(text: &str) -> Case {
+    Case::parse(text).expect("the case is valid")
 }
 
 /// Returns a case with one node, an operator who queries its admin port, and minimal load.

@@ -58,6 +58,8 @@ pub struct Opening {
 pub struct TcpRecord {
     /// The connection's ID.
     pub id: u64,
+    /// This end's ID for the socket.
+    pub conn: ConnId,
     /// How it ended.
     pub outcome: TcpOutcome,
     /// The address that a client connected to.
@@ -301,6 +303,7 @@ impl TcpPeer {
         let Some(id) = held.id.take() else { return };
         self.records.push(TcpRecord {
             id,
+            conn,
             outcome,
             to: self.openings.get(&id).map(|opening| opening.to.ip()),
             status: held.framing.status,

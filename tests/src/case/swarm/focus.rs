@@ -61,6 +61,11 @@ impl Focus {
         }
     }
 
+    /// Returns whether the focus works with any number of requests.
+    pub(super) const fn has_free_load(self) -> bool {
+        matches!(self, Self::Mixed | Self::Changes | Self::Shutdowns | Self::ServiceCrashes)
+    }
+
     /// Adjusts a case that has no faults yet, and gives it those of the focus.
     pub(super) fn apply(self, root: &Seed, case: &mut Case) {
         let rng = &mut root.fork("focused-faults").into_rng();
@@ -86,6 +91,20 @@ impl Focus {
 pub(super) fn spread_load(case: &mut Case) {
     let per_client = case.load.requests.div_ceil(case.shape.clients as u64).max(1);
     case.load.every = Span(fault_phase(case) / u32::try_from(per_client).unwrap_or(u32::MAX));
+}
+
+/// Surrounds the requests of an HTTP load with small ones, so that every fault meets some requests.
+pub(super) fn add_small_requests(case: &mut Case, usual_requests: u64) {
+    if case.shape.tcp || case.shape.gossip_only {
+        return;
+    }
+    let total = usual_requests * DENSITY;
+    let percent = 100 - (case.load.requests * 100 / total.max(1)).min(100);
+    case.load.small = Chance::percent(u32::try_from(percent).expect("it is a percentage"));
+    case.load.requests = total;
+    // The small requests should not wait for the connections of the slow ones.
+    case.shape.lanes += 4;
+    spread_load(case);
 }
 
 fn shutdowns(case: &mut Case, rng: &mut Rng) {
@@ -119,8 +138,6 @@ fn greedy_endpoint(case: &mut Case) {
     case.shape.streams = 8;
     // With so few streams, an HTTP/2 client would queue most requests itself.
     case.shape.http2 = false;
-    // The vendor's first tenant would own all three endpoints, and memory is divided by tenant.
-    (case.shape.tenants, case.shape.public_ports) = (false, false);
     case.load.greedy_endpoints = 1;
     case.load.paused_endpoints = 1;
     case.shape.lanes = 24;
@@ -259,3 +276,6 @@ fn soon_after_warm_up(case: &Case, rng: &mut Rng) -> Span {
 const fn fault_phase(case: &Case) -> Duration {
     case.heal.0.saturating_sub(case.warm_up.0)
 }
+
+/// The factor by which small requests multiply the load.
+const DENSITY: u64 = 15;

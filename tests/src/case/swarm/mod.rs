@@ -24,7 +24,7 @@ pub struct Swarm {
     pub most: Shape,
     /// A fixed number of nodes that overrides `most.nodes`.
     pub nodes: Option<usize>,
-    /// The largest workload.
+    /// The largest workload, apart from the small requests that most cases add.
     pub load: Load,
     /// The maximum number of faults.
     pub faults: u64,
@@ -86,7 +86,8 @@ impl Case {
         }
         shape.tls = !shape.gossip_only && root.fork("tls").into_rng().chance(1, 4);
         shape.http2 = !shape.gossip_only && root.fork("http2").into_rng().chance(1, 8);
-        shape.production_order = swarm.most.production_order;
+        shape.production_order =
+            swarm.most.production_order || root.fork("order").into_rng().chance(1, 2);
         shape.operator = root.fork("operator").into_rng().chance(1, 3);
         let mut load = load(&mut root.fork("load").into_rng(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
@@ -114,7 +115,7 @@ impl Case {
             init::shape(&root, &mut case);
         }
         if focus == Focus::Mixed {
-            if root.fork("steady").into_rng().chance(1, 3) {
+            if case.shape.tcp && root.fork("steady").into_rng().chance(1, 3) {
                 focus::spread_load(&mut case);
             }
             case.draw_faults(swarm);
@@ -122,6 +123,9 @@ impl Case {
         focus.apply(&root, &mut case);
         if focus == Focus::Shutdowns {
             fleet::apply(&root, &mut case);
+        }
+        if focus.has_free_load() && root.fork("dense").into_rng().chance(3, 4) {
+            focus::add_small_requests(&mut case, swarm.load.requests);
         }
         if swarm.faults > 1 && matches!(focus, Focus::Mixed | Focus::Changes) {
             case.faults.extend(init::isolate_added_node(&root, &case));
@@ -292,7 +296,9 @@ impl When {
 fn fault(case: &Case, on: &[Category], when: &When, rng: &mut Rng) -> Fault {
     let When { at, lasts } = *when;
     let back = rng.chance(3, 4).then_some(lasts);
-    let server = |rng: &mut Rng| host(case, &["node", "agent"], rng);
+    let servers: &[&str] =
+        if case.shape.balancer && rng.chance(1, 8) { &["balancer"] } else { &["node", "agent"] };
+    let server = |rng: &mut Rng| host(case, servers, rng);
     // Choose the roles whose outgoing connections a fault may hit. A node dials only other nodes,
     // so it qualifies only in a cluster of two or more.
     let diallers: &[&str] = if case.shape.nodes > 1 {

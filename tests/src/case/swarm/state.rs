@@ -52,9 +52,8 @@ pub(super) fn faults(case: &Case, earlier: &[Fault], root: &Seed) -> Vec<Fault> 
     }
     if rng.chance(1, 5) {
         let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
-        // A jump is small, or exceeds the lifetime of all tokens and the retention of the history.
-        // One in between would also postdate the revocations that other nodes receive.
-        let by = Span::secs(*rng.pick(&[3, 10, 30 * 86_400]));
+        // The largest jump exceeds the lifetime of all tokens and the retention of the history.
+        let by = Span::secs(*rng.pick(&[3, 10, 600, 30 * 86_400]));
         let who = host(case, &["node"], &mut rng);
         all.push(Fault::WrongDate { who, at, lasts, by, back: rng.chance(1, 2) });
     }

@@ -1,6 +1,6 @@
 //! Network effects of process crashes, power loss and power restoration.
 
-use super::{EventQueue, Net, Socket};
+use super::{EventQueue, NEVER, Net, Socket};
 use crate::case::Way;
 use crate::kernel::ProcessId;
 use pico_core::Instant;
@@ -13,23 +13,21 @@ impl Net {
         process: ProcessId,
         events: EventQueue<'_>,
     ) {
-        for socket in self.leave(process) {
-            self.hit(socket.link);
+        for socket in self.leave(now, process) {
             self.abort(now, socket, 0, events);
-            self.release_socket(socket);
+            self.release_socket(now, socket);
         }
     }
 
     /// Handles a power loss: the host's connections disappear without notifying their peers.
     pub(in crate::kernel) fn power_off(&mut self, now: Instant, process: ProcessId) {
         self.hosts[process.0].on = false;
-        for socket in self.leave(process) {
-            self.hit(socket.link);
+        for socket in self.leave(now, process) {
             if let Some(link) = self.links.get_mut(socket.link) {
                 link.flow_mut(socket.way).cancel_unsent(now);
                 link.end_mut(socket.way).aborted = true;
             }
-            self.release_socket(socket);
+            self.release_socket(now, socket);
         }
     }
 
@@ -39,17 +37,21 @@ impl Net {
     }
 
     /// Closes a process's listeners and UDP sockets, cancels its connection attempts, and returns
-    /// its open TCP sockets.
-    fn leave(&mut self, process: ProcessId) -> Vec<Socket> {
-        self.cancel_all(process);
+    /// its open TCP sockets, which are now damaged.
+    fn leave(&mut self, now: Instant, process: ProcessId) -> Vec<Socket> {
+        self.cancel_all(now, process);
         self.unbind(process);
         let mut sockets = Vec::new();
         for (key, link) in self.links.iter() {
             for way in [Way::Up, Way::Down] {
                 if link.end(way).process == process && link.end(way).open {
                     sockets.push(Socket { link: key, way });
+                    self.history.damage_by_crash(link.index, now..NEVER);
                 }
             }
+        }
+        for socket in &sockets {
+            self.hit(socket.link);
         }
         self.listeners.retain(|_, listener| listener.process != process);
         sockets

@@ -3,6 +3,7 @@
 use super::link::Link;
 use super::listener::BACKLOG;
 use super::path::PathId;
+use super::stream::FAULT_DELAY;
 use super::{ConnFaults, EventQueue, Key, Net, Rng, Socket};
 use crate::case::Way;
 use crate::kernel::world::Event;
@@ -16,6 +17,8 @@ use pico_core::id::ConnId;
 /// A TCP connection attempt in progress.
 #[derive(Debug)]
 pub(super) struct Dial {
+    /// The index in the history of connections.
+    index: usize,
     from: (MachineId, ConnId),
     process: ProcessId,
     peer: SocketAddr,
@@ -74,14 +77,14 @@ impl Net {
             self.counts.hits += 1;
             self.hit.insert(from);
         }
-        if conn_faults.blackholed.is_some() {
-            self.silenced.insert(from);
-        }
-        if hit && let Some(target) = target {
-            self.record_incident([process, target], now, refused.then_some(Duration::ZERO));
+        let index =
+            self.history.dial(now, from, self.member(process), target.map(|it| self.member(it)));
+        if hit || target.is_none() {
+            self.record_incident(index, now, refused.then_some(Duration::ZERO));
         }
         let (tries, again) = (0, now);
         let key = self.dials.insert(Dial {
+            index,
             from,
             process,
             peer,
@@ -112,8 +115,10 @@ impl Net {
     }
 
     /// Cancels a connection attempt.
-    pub(in crate::kernel) fn cancel(&mut self, dialling: Dialling) {
-        self.dials.remove(dialling.0);
+    pub(in crate::kernel) fn cancel(&mut self, now: Instant, dialling: Dialling) {
+        if let Some(dial) = self.dials.remove(dialling.0) {
+            self.history.end_attempt(dial.index, now);
+        }
     }
 
     /// Sends or retransmits the SYN. Fails the attempt after the last retransmission times out.
@@ -125,7 +130,7 @@ impl Net {
     ) -> Option<DialOutcome> {
         let dial = self.dials.get_mut(key)?;
         if dial.tries == SYNS {
-            return self.unreachable(key, Fault::TimedOut);
+            return self.unreachable(now, key, Fault::TimedOut);
         }
         dial.again = now + SYN_AGAIN * 2_u32.pow(dial.tries);
         dial.tries += 1;
@@ -151,6 +156,7 @@ impl Net {
         let Some(dial) = self.dials.get(key) else { return };
         let Some((target, _, back)) = dial.ways else { return };
         if !self.hosts[target.0].on {
+            self.history.damage_by_crash(dial.index, now..dial.again);
             return self.dial_again(key, true, events);
         }
         let to = dial.to;
@@ -198,12 +204,17 @@ impl Net {
     }
 
     /// Fails a connection attempt with "connection refused".
-    pub(in crate::kernel) fn refuse(&mut self, Dialling(key): Dialling) -> Option<DialOutcome> {
-        self.unreachable(key, Fault::Refused)
+    pub(in crate::kernel) fn refuse(
+        &mut self,
+        now: Instant,
+        Dialling(key): Dialling,
+    ) -> Option<DialOutcome> {
+        self.unreachable(now, key, Fault::Refused)
     }
 
-    fn unreachable(&mut self, key: Key, fault: Fault) -> Option<DialOutcome> {
-        let Dial { from: (machine, conn), cause, .. } = self.dials.remove(key)?;
+    fn unreachable(&mut self, now: Instant, key: Key, fault: Fault) -> Option<DialOutcome> {
+        let Dial { index, from: (machine, conn), cause, .. } = self.dials.remove(key)?;
+        self.history.end_attempt(index, now);
         Some(DialOutcome::Unreachable { machine, conn, fault, cause })
     }
 
@@ -212,16 +223,17 @@ impl Net {
         let dial = self.dials.get_mut(key)?;
         let mut rng = dial.rng.split();
         let lost = self.paths.losses(way, now, 1, &mut false, &mut rng) > 0;
-        if lost
-            && dial.tries > 1
-            && let Some((target, ..)) = dial.ways
-            && !self.paths.has_active_fault(way, now)
-        {
-            let ends = [dial.process, target];
-            let silence = dial.again.since(now);
-            self.record_incident(ends, now, Some(silence));
+        let Dial { index, again, tries, .. } = *dial;
+        if lost && self.paths.has_active_fault(way, now) {
+            self.history.damage(index, now..again);
+        } else if lost && tries > 1 {
+            self.record_incident(index, now, Some(again.since(now)));
         }
-        (!lost).then(|| self.paths.arrival(way, now, &mut rng))
+        let arrival = (!lost).then(|| self.paths.arrival(way, now, &mut rng))?;
+        if arrival.since(now) >= FAULT_DELAY && self.paths.has_active_fault(way, now) {
+            self.history.damage(index, now..arrival);
+        }
+        Some(arrival)
     }
 
     fn dial_again(&mut self, key: Key, hit: bool, events: EventQueue<'_>) {
@@ -239,7 +251,8 @@ impl Net {
         let (target, there, back) = dial.ways.expect("a SYN that arrived has a path");
         let conn_faults = std::mem::take(&mut dial.conn_faults);
         let ends = [dial.process, target];
-        let mut link = Link::new(now, ends, [there, back], conn_faults, dial.rng, self.windows);
+        let mut link =
+            Link::new(now, dial.index, ends, [there, back], conn_faults, dial.rng, self.windows);
         (link.peer, link.to, link.cause, link.queued) = (dial.peer, dial.to, dial.cause, true);
         if let Some(listener) = self.listeners.get_mut(&link.to) {
             listener.waiting += 1;
@@ -248,10 +261,10 @@ impl Net {
     }
 
     /// Cancels all connection attempts of a process.
-    pub(super) fn cancel_all(&mut self, process: ProcessId) {
+    pub(super) fn cancel_all(&mut self, now: Instant, process: ProcessId) {
         let its = self.dials.iter().filter(|(_, dial)| dial.process == process);
         for key in its.map(|(key, _)| key).collect::<Vec<_>>() {
-            self.dials.remove(key);
+            self.cancel(now, Dialling(key));
         }
     }
 }

@@ -34,6 +34,10 @@ impl Net {
         if !end.open || end.broken.is_some() || link.flow(socket.way).will_time_out {
             return;
         }
+        // After both FINs, the connection is closed although its process may still have data to read.
+        if link.up.ended.is_some() && link.down.ended.is_some() {
+            return;
+        }
         let due = link.last_received(socket.way) + KEEPALIVE_IDLE;
         let waits = !link.flow(socket.way).flights.is_empty();
         if waits || due > now {
@@ -69,25 +73,6 @@ impl Net {
                 waits && host.on && host.uses_keepalive
             })
         })
-    }
-
-    /// Returns whether an open connection on the path of requests is still delayed or half-open.
-    pub fn has_damaged_connection(&self, now: Instant) -> bool {
-        let soon = now + Duration::from_secs(1);
-        let is_damaged = |link: &Link, way: Way| {
-            let end = link.end(way);
-            let flow = link.flow(way);
-            let role = self.hosts[end.process.0].member.role;
-            let is_in_use = end.open
-                && end.broken.is_none()
-                && !matches!(role, Role::Service | Role::Operator | Role::Ca);
-            let is_half_open =
-                link.end(way.other()).aborted && link.flow(way.other()).flights.is_empty();
-            let is_delayed = flow.flights.back().is_some_and(|flight| flight.land > soon)
-                || flow.window_updates.back().is_some_and(|(at, _)| *at > soon);
-            is_in_use && (flow.will_time_out || is_half_open || is_delayed)
-        };
-        self.links.iter().any(|(_, link)| is_damaged(link, Way::Up) || is_damaged(link, Way::Down))
     }
 
     /// Starts the keepalive timer at each end of a new connection that enables keepalive.

@@ -18,6 +18,8 @@ use std::collections::VecDeque;
 
 #[derive(Debug)]
 pub(super) struct Link {
+    /// The index in the history of connections.
+    pub(super) index: usize,
     pub(super) up: Flow,
     pub(super) down: Flow,
     pub(super) dialler: End,
@@ -121,6 +123,7 @@ pub(super) enum Segment {
 impl Link {
     pub(super) fn new(
         now: Instant,
+        index: usize,
         [dialler, acceptor]: [ProcessId; 2],
         [there, back]: [PathId; 2],
         conn_faults: ConnFaults,
@@ -159,6 +162,7 @@ impl Link {
         };
         let nobody = SocketAddr::from(([0, 0, 0, 0], 0));
         Self {
+            index,
             up: flow(there, conn_faults.up),
             down: flow(back, conn_faults.down),
             dialler: end(dialler),
@@ -216,10 +220,6 @@ impl Link {
 
     pub(super) const fn is_hit(&self) -> bool {
         self.hit
-    }
-
-    pub(super) const fn processes(&self) -> [ProcessId; 2] {
-        [self.dialler.process, self.acceptor.process]
     }
 
     pub(super) fn owners(&self) -> impl Iterator<Item = (MachineId, ConnId)> {

@@ -106,9 +106,7 @@ impl Net {
         self.leave_queue(socket.link);
         let Some(link) = self.links.get_mut(socket.link) else { return };
         link.end_mut(socket.way).owner = Some(owner);
-        if let Some(dialler) = link.end(socket.way.other()).owner {
-            self.peers.extend([(dialler, owner), (owner, dialler)]);
-        }
+        self.history.accept(link.index, owner);
         if link.is_hit() {
             self.hit.insert(owner);
         }
@@ -133,7 +131,7 @@ impl Net {
         events: &mut crate::kernel::events::Events<Event>,
     ) {
         self.abort(now, socket, cause, events);
-        self.release_socket(socket);
+        self.release_socket(now, socket);
     }
 }
 

@@ -3,6 +3,7 @@
 mod crash;
 mod datagram;
 mod dial;
+pub(super) mod history;
 mod keepalive;
 mod link;
 mod listener;
@@ -27,6 +28,7 @@ use crate::hash::Table;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use dial::Dial;
+use history::{History, NEVER};
 use link::Link;
 use path::{PathEnd, Paths};
 use pico_core::id::ConnId;
@@ -52,16 +54,13 @@ pub struct Net {
     accept_every: (Duration, Instant),
     rng: Rng,
     hit: BTreeSet<(MachineId, ConnId)>,
-    /// The sockets whose connection attempt a fault has blackholed, or whose connection a fault has
-    /// stalled permanently.
-    silenced: BTreeSet<(MachineId, ConnId)>,
     /// The sockets for which a reset has discarded data that the peer had written.
     truncated: BTreeSet<(MachineId, ConnId)>,
     /// The sockets whose peers have sent data that will never be acknowledged.
     unacknowledging: BTreeSet<(MachineId, ConnId)>,
     /// Indexes of the case's faults that have affected a connection or connection attempt.
     triggered_faults: BTreeSet<usize>,
-    peers: BTreeMap<(MachineId, ConnId), (MachineId, ConnId)>,
+    history: History,
     counts: Counts,
     incidents: Vec<Incident>,
     /// Captured datagrams, or `None` if capture is off.
@@ -142,11 +141,10 @@ impl Net {
             accept_every: (case.shape.accept_every.0, Instant::ZERO + case.warm_up.0),
             rng: rng.fork(2),
             hit: BTreeSet::new(),
-            silenced: BTreeSet::new(),
             truncated: BTreeSet::new(),
             unacknowledging: BTreeSet::new(),
             triggered_faults: BTreeSet::new(),
-            peers: BTreeMap::new(),
+            history: History::default(),
             counts: Counts::default(),
             incidents: Vec::new(),
             captured: None,
@@ -217,11 +215,6 @@ impl Net {
         self.hit.contains(&(machine, conn))
     }
 
-    /// Returns whether an injected fault has blackholed this connection or stalled it permanently.
-    pub fn was_silenced(&self, machine: MachineId, conn: ConnId) -> bool {
-        self.silenced.contains(&(machine, conn))
-    }
-
     /// Returns whether a reset has discarded data that the peer had written to this socket.
     pub fn was_truncated(&self, machine: MachineId, conn: ConnId) -> bool {
         self.truncated.contains(&(machine, conn))
@@ -248,12 +241,21 @@ impl Net {
 
     /// Returns the peer's state machine and connection ID, if the connection was ever accepted.
     pub fn other_end(&self, machine: MachineId, conn: ConnId) -> Option<(MachineId, ConnId)> {
-        self.peers.get(&(machine, conn)).copied()
+        self.history.other_end((machine, conn))
     }
 
-    /// Returns all connections of a state machine that were ever fully established and accepted.
+    /// Returns all past and present connections of a state machine.
     pub fn conns_of(&self, machine: MachineId) -> impl Iterator<Item = ConnId> {
-        self.peers.keys().filter(move |(of, _)| *of == machine).map(|(_, conn)| *conn)
+        self.history.sockets_of(machine).map(|(_, conn)| conn)
+    }
+
+    /// Returns the history of all connections.
+    pub const fn history(&self) -> &History {
+        &self.history
+    }
+
+    fn member(&self, process: ProcessId) -> Member {
+        self.hosts[process.0].member
     }
 
     /// Returns the failures of single connections so far.
@@ -265,9 +267,13 @@ impl Net {
         self.paths.end_loss(self.heal);
     }
 
-    fn record_incident(&mut self, ends: [ProcessId; 2], at: Instant, silence: Option<Duration>) {
-        let hosts = ends.map(|process| self.hosts[process.0].member);
-        self.incidents.push(Incident { hosts, at, silence });
+    /// Records a failure of the connection with this index in the history.
+    fn record_incident(&mut self, index: usize, at: Instant, silence: Option<Duration>) {
+        self.history.damage(index, at..silence.map_or(NEVER, |silence| at + silence));
+        let connection = &self.history[index];
+        if let Some(to) = connection.to {
+            self.incidents.push(Incident { hosts: [connection.from, to], at, silence });
+        }
     }
 
     /// Returns the traffic counters.
@@ -281,6 +287,14 @@ impl Net {
             PathEnd { process, key: host.key, zone: host.zone, sides: &host.sides }
         });
         self.paths.between(from, to)
+    }
+
+    /// Marks a connection as broken by the network.
+    fn sever(&mut self, now: Instant, key: Key) {
+        if let Some(link) = self.links.get(key) {
+            self.history.damage(link.index, now..NEVER);
+        }
+        self.hit(key);
     }
 
     /// Marks a connection as affected by a fault.

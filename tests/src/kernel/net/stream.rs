@@ -5,7 +5,7 @@
 //! time are computed when it is sent. Only the state of the receiver is evaluated on arrival.
 
 use super::link::{Flight, RETRY_MAX, RETRY_TOTAL, Segment, ack_time, narrow};
-use super::{EventQueue, Incoming, Key, Net};
+use super::{EventQueue, Incoming, Key, NEVER, Net};
 use crate::case::Way;
 use crate::draw::Draw as _;
 use crate::kernel::MachineId;
@@ -107,7 +107,7 @@ impl Net {
     fn inject_faults(&mut self, now: Instant, socket: Socket, cause: u64, events: EventQueue<'_>) {
         loop {
             let Some(link) = self.links.get_mut(socket.link) else { return };
-            let ends = link.processes();
+            let index = link.index;
             let flow = link.flow_mut(socket.way);
             let Some((_, ByteFault { fault_index, what })) =
                 flow.hits.pop_front_if(|(byte, _)| *byte <= flow.sent)
@@ -120,8 +120,8 @@ impl Net {
             self.triggered_faults.insert(fault_index);
             match what {
                 StreamFault::Reset => {
-                    self.record_incident(ends, now, Some(Duration::ZERO));
-                    self.hit(socket.link);
+                    self.record_incident(index, now, Some(Duration::ZERO));
+                    self.sever(now, socket.link);
                     for way in [Way::Up, Way::Down] {
                         self.reset(now, Socket { way, ..socket }, cause, events);
                         self.blackhole(Socket { way, ..socket });
@@ -130,12 +130,11 @@ impl Net {
                 }
                 StreamFault::Stall(Some(span)) => {
                     flow.stalled = flow.stalled.max((now + span).min(self.heal));
-                    self.record_incident(ends, now, Some(span));
+                    self.record_incident(index, now, Some(span));
                 }
                 StreamFault::Stall(None) => {
                     flow.silent = true;
-                    self.silenced.extend(link.owners());
-                    self.record_incident(ends, now, None);
+                    self.record_incident(index, now, None);
                 }
             }
             self.hit(socket.link);
@@ -160,7 +159,7 @@ impl Net {
     ) {
         let Some(link) = self.links.get_mut(socket.link) else { return };
         self.counts.segments += 1;
-        let ends = link.processes();
+        let index = link.index;
         let receiver = link.end(socket.way.other()).owner;
         let (flow, back) = link.both_ways(socket.way);
         self.unacknowledging.extend(receiver.filter(|_| flow.silent || back.silent));
@@ -175,7 +174,7 @@ impl Net {
         let Some((leave, land)) = flow.transmit(&self.paths, depart, len) else {
             flow.silent = true;
             flow.schedule_timeout(depart, socket, events);
-            return self.hit(socket.link);
+            return self.sever(now, socket.link);
         };
         // Without an acknowledgment, the sender times out even if the segment arrived.
         let mut rng = flow.rng.split();
@@ -186,13 +185,19 @@ impl Net {
             if ack_time.is_none_or(|at| at.since(depart) > RETRY_TOTAL) {
                 flow.schedule_timeout(depart, socket, events);
             }
+            let acknowledged = ack_time.unwrap_or(NEVER);
+            if acknowledged.since(land) >= FAULT_DELAY {
+                self.history.damage(index, now..acknowledged);
+            }
         }
         flow.flights.push_back(Flight { leave, land, what, cause });
         events.add(land, Event::Arrive(socket));
         let late = leave > depart;
         let has_fault = self.paths.has_active_fault(flow.path, depart);
         if !has_fault && leave.since(depart) >= LONG_DELAY {
-            self.record_incident(ends, depart, Some(leave.since(depart)));
+            self.record_incident(index, depart, Some(leave.since(depart)));
+        } else if has_fault && land.since(now) >= FAULT_DELAY {
+            self.history.damage(index, now..land);
         }
         if late || has_fault {
             self.counts.late += u64::from(late);
@@ -264,7 +269,7 @@ impl Net {
         if !link.flow(socket.way).finished || unread {
             self.abort(now, socket, cause, events);
         }
-        self.release_socket(socket);
+        self.release_socket(now, socket);
     }
 
     /// Closes a socket as the operating system does when its driver exits: with a FIN, or with a
@@ -297,7 +302,7 @@ impl Net {
         let mut rng = flow.rng.split();
         let lost = self.paths.losses(flow.path, now, 1, &mut flow.burst, &mut rng) > 0;
         if lost || flow.silent {
-            self.hit(socket.link);
+            self.sever(now, socket.link);
         } else if !broken {
             self.reset(now, socket, cause, events);
         }
@@ -323,11 +328,12 @@ impl Net {
     }
 
     /// Releases this end of a connection without notifying the peer.
-    pub(super) fn release_socket(&mut self, socket: Socket) {
+    pub(super) fn release_socket(&mut self, now: Instant, socket: Socket) {
         if socket.way == Way::Down {
             self.leave_queue(socket.link);
         }
         let Some(link) = self.links.get_mut(socket.link) else { return };
+        self.history.close(link.index, socket.way == Way::Up, now);
         let end = link.end_mut(socket.way);
         (end.open, end.owner) = (false, None);
         let flow = link.flow_mut(socket.way.other());
@@ -421,7 +427,7 @@ impl Net {
         let mut rng = back.rng.split();
         if self.paths.losses(back.path, now, 1, &mut back.burst, &mut rng) > 0 {
             flow.drop_and_retransmit(now, socket, events);
-            return self.hit(socket.link);
+            return self.sever(now, socket.link);
         }
         flow.silent = true;
         flow.flights.clear();
@@ -470,7 +476,7 @@ impl Net {
             end.broken.get_or_insert((Fault::TimedOut, 0));
             events.add(now, Event::Wake(socket));
         }
-        self.hit(socket.link);
+        self.sever(now, socket.link);
     }
 
     /// Returns the state machine and connection ID to wake for a socket, or `None` if the socket is
@@ -484,3 +490,5 @@ impl Net {
 
 /// The delay of a packet that has been lost three times in a row.
 const LONG_DELAY: Duration = Duration::from_millis(1_400);
+/// The delay from which a partition or a degraded link counts as damage.
+pub(super) const FAULT_DELAY: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use super::World;
 use crate::kernel::driver::Driver;
 use crate::kernel::net::Net;
 use crate::kernel::trace::Trace;
-use crate::kernel::{MachineId, ProcessId};
+use crate::kernel::{Capture, MachineId, ProcessId};
 use pico_core::host::{Host, Port};
 use pico_core::id::ConnId;
 use pico_core::log_event::LogEvent;
@@ -107,6 +107,11 @@ impl World {
     /// Returns the trace of the run so far.
     pub const fn trace(&self) -> &Trace {
         &self.out.trace
+    }
+
+    /// Returns what nodes and agents have sent on tunnels and links.
+    pub const fn capture(&self) -> &Capture {
+        &self.out.capture
     }
 
     /// Returns the simulated network.

@@ -1,0 +1,161 @@
+//! Decides whether something explains that a request had no [route](super::routes).
+
+use super::disruptions::{self, Disruption, Effect, RECOVERY_MAX, earlier};
+use super::routes::Destination;
+use super::{Excuse, KnownFailure, gossipers, restarted};
+use crate::case::{Member, Role};
+use crate::kernel::NEVER;
+use crate::run::{Instance, Run};
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+
+/// A period in which a destination may have had no route.
+pub(super) struct Outage<'a> {
+    pub(super) run: &'a Run,
+    pub(super) destination: &'a Destination,
+    pub(super) period: Range<Instant>,
+}
+
+impl Outage<'_> {
+    /// Returns why none of the `entries` had a route, or `None` if one must have had one.
+    pub(super) fn cause(&self, entries: &[&Instance]) -> Option<Excuse> {
+        let run = self.run;
+        Excuse::Unserved
+            .when(self.lacks_process())
+            .or_else(|| self.shutdown())
+            .or_else(|| self.recent_fault())
+            .or_else(|| self.refusal_by_quota())
+            .or_else(|| Excuse::Starting.when(self.is_starting(entries)))
+            .or_else(|| {
+                Excuse::NoSeed.when(!run.can_be_joined() && !gossipers::is_one_cluster(run))
+            })
+    }
+
+    /// Returns the excuse of a fault from which the routes need not have recovered yet.
+    ///
+    /// A fault that must only delay requests counts only if it hinders a start, a shutdown or the
+    /// recovery from another fault.
+    pub(super) fn recent_fault(&self) -> Option<Excuse> {
+        let forms_routes = |host| self.destination.involves(host) && host.role != Role::Service;
+        let is_related = |it: &&Disruption| {
+            it.from <= self.period.end
+                && it.excuse != Excuse::LostState
+                && it.is_among(|host| self.destination.involves(host))
+        };
+        let window = |it: &Disruption| {
+            let is_lasting = it.effect == Effect::Breaks && it.is_among(forms_routes);
+            it.from..if is_lasting { it.until + RECOVERY_MAX } else { it.deadline() }
+        };
+        let (mild, mut causes): (Vec<_>, Vec<_>) = disruptions::all(self.run)
+            .iter()
+            .filter(is_related)
+            .partition(|it| it.effect == Effect::DelaysRecovery);
+        for fault in mild {
+            let hinders = |other: &&Disruption| {
+                other.is_among(forms_routes) && fault.overlaps(other.from, window(other).end)
+            };
+            if causes.iter().any(hinders) {
+                causes.push(fault);
+            }
+        }
+        causes.retain(|it| it.effect != Effect::Transition && self.period.start <= window(it).end);
+        causes.first().map(|fault| fault.excuse)
+    }
+
+    /// Returns an excuse if a quota has refused one of the agents in the period, or shortly before.
+    pub(super) fn refusal_by_quota(&self) -> Option<Excuse> {
+        let recently = earlier(self.period.start, RECOVERY_MAX)..=self.period.end;
+        let is_refusal = |(at, agent)| recently.contains(&at) && self.destination.involves(agent);
+        Excuse::Quota.when(self.run.tunnels.over_quota().any(is_refusal))
+    }
+
+    /// Returns whether, at some time, no node, no load balancer or no agent with its service ran.
+    fn lacks_process(&self) -> bool {
+        self.has_gap(self.replica_periods(Duration::ZERO))
+            || self.has_gap(self.nodes().map(lifetime))
+            || self.has_gap(self.balancer_periods())
+    }
+
+    /// Returns an excuse if, at some time, all running nodes refused agents because they drained.
+    fn shutdown(&self) -> Option<Excuse> {
+        let Range { start, end } = self.period;
+        let mut running = self.nodes().filter(|node| node.ran_within(start, end));
+        let is_single = running.all(|node| restarted::is_single_server(self.run, node));
+        let known = Excuse::Known(KnownFailure::LastRunningNode);
+        (if is_single { Excuse::Unserved } else { known })
+            .when(self.has_gap(self.accepting_periods()))
+    }
+
+    /// Returns whether the deployment, the only agent or all `entries` have only just started.
+    fn is_starting(&self, entries: &[&Instance]) -> bool {
+        let run = self.run;
+        let start = self.period.start;
+        let is_joining = |node: &&Instance| {
+            let latest = node.started + run.startup_time(Role::Node);
+            start < run.views.ready_at(node).map_or(latest, |ready| ready.min(latest))
+        };
+        // Agents back off while nothing accepts them.
+        let backoff = Self { period: earlier(start, RECOVERY_MAX)..start, ..*self };
+        start < Instant::ZERO + run.startup_time(Role::Node)
+            || backoff.has_gap(self.accepting_periods())
+            || backoff.has_gap(self.balancer_periods())
+            || self.has_gap(self.replica_periods(run.startup_time(Role::Agent)))
+            || !entries.is_empty() && entries.iter().all(is_joining)
+    }
+
+    /// Iterates over the processes of the nodes to which agents can connect.
+    fn nodes(&self) -> impl Iterator<Item = &Instance> {
+        let nodes = self.run.instances.of(Role::Node);
+        nodes.filter(|node| !node.foreign && self.run.case.shape.takes_agents(node.member))
+    }
+
+    /// Iterates over the periods in which a node accepted agents. A single server accepts them until
+    /// it closes its ports, unless a load balancer has retired it.
+    fn accepting_periods(&self) -> impl Iterator<Item = Range<Instant>> {
+        let run = self.run;
+        self.nodes().map(move |node| {
+            let is_direct = restarted::is_single_server(run, node) && !run.case.shape.balancer;
+            node.started..if is_direct { run.ports_closed_at(node) } else { node.stopped_at() }
+        })
+    }
+
+    /// Returns the periods in which the load balancer ran, or all time if the case has none.
+    fn balancer_periods(&self) -> Vec<Range<Instant>> {
+        if self.run.case.shape.balancer {
+            self.run.instances.of(Role::Balancer).map(lifetime).collect()
+        } else {
+            Vec::from([Instant::ZERO..NEVER; 1])
+        }
+    }
+
+    /// Returns the periods in which an agent had run for `startup`, and its service was running.
+    fn replica_periods(&self, startup: Duration) -> Vec<Range<Instant>> {
+        let mut periods = Vec::new();
+        for agent in self.destination.agents(self.run) {
+            let host = Member { role: Role::Service, at: agent.member.at };
+            for service in self.run.instances.of(Role::Service).filter(|it| it.member == host) {
+                let start = (agent.started + startup).max(service.started);
+                periods.push(start..agent.stopped_at().min(service.stopped_at()));
+            }
+        }
+        periods
+    }
+
+    /// Returns whether some time of the outage is in none of the `periods`.
+    fn has_gap(&self, periods: impl IntoIterator<Item = Range<Instant>>) -> bool {
+        let mut periods: Vec<_> = periods.into_iter().collect();
+        periods.sort_by_key(|period| period.start);
+        let mut covered = self.period.start;
+        for period in periods {
+            if period.start <= covered {
+                covered = covered.max(period.end);
+            }
+        }
+        covered <= self.period.end
+    }
+}
+
+fn lifetime(process: &Instance) -> Range<Instant> {
+    process.started..process.ended.unwrap_or(NEVER)
+}

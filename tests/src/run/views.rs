@@ -1,0 +1,102 @@
+//! Records what each node has reported about itself and the other nodes, and when.
+//!
+//! No client can observe what a node knows. A node that learns too late has no route, which
+//! excuses its requests only after a fault or a start.
+
+use super::{Instance, Run, at};
+use crate::check::gossipers;
+use crate::kernel::MachineId;
+use core::ops::Range;
+use core::time::Duration;
+use pico_core::Instant;
+use pico_core::gossip::State;
+use pico_core::gossip::directory::Replica;
+use pico_core::node::ControlPlane;
+use std::collections::BTreeMap;
+
+/// The observations of all nodes, each identified by its control plane.
+#[derive(Debug, Default)]
+pub(crate) struct Views {
+    ready: BTreeMap<MachineId, Instant>,
+    peers: BTreeMap<(MachineId, MachineId), Peer>,
+    last_update: Instant,
+}
+
+/// One node's view of another node.
+#[derive(Debug, Default)]
+struct Peer {
+    /// The periods in which the other node was listed as alive.
+    alive: Vec<Range<Instant>>,
+    /// The periods in which all routes of the other node had arrived.
+    current: Vec<Range<Instant>>,
+}
+
+impl Views {
+    /// Returns when a node became ready, if it has.
+    pub(crate) fn ready_at(&self, node: &Instance) -> Option<Instant> {
+        self.ready.get(&node.machines[0]).copied()
+    }
+
+    /// Returns whether `node` listed `other` as alive throughout a period.
+    pub(crate) fn lists(&self, node: &Instance, other: &Instance, period: &Range<Instant>) -> bool {
+        let end = period.end.min(self.last_update);
+        let mut periods = self.peer(node, other).into_iter().flat_map(|peer| &peer.alive);
+        periods.any(|alive| alive.start <= period.start && end <= alive.end)
+    }
+
+    /// Returns the first time from `since` at which `node` had all routes of `other`.
+    pub(crate) fn synced_at(
+        &self,
+        node: &Instance,
+        other: &Instance,
+        since: Instant,
+    ) -> Option<Instant> {
+        let current = self.peer(node, other)?.current.iter().find(|period| since <= period.end)?;
+        Some(current.start.max(since))
+    }
+
+    fn peer(&self, node: &Instance, other: &Instance) -> Option<&Peer> {
+        self.peers.get(&(node.machines[0], other.machines[0]))
+    }
+}
+
+impl Run {
+    /// Records which nodes are ready, and what they know about each other.
+    pub(super) fn observe_views(&mut self) {
+        let now = self.world.now();
+        if self.case.shape.gossip_only || now > at(self.case.heal) + OBSERVATION {
+            return;
+        }
+        let mut views = core::mem::take(&mut self.views);
+        for node in self.instances.alive() {
+            if self.node(node).is_some_and(ControlPlane::is_ready) {
+                views.ready.entry(node.machines[0]).or_insert(now);
+            }
+        }
+        let before = core::mem::replace(&mut views.last_update, now);
+        let extend = |periods: &mut Vec<Range<Instant>>| match periods.last_mut() {
+            Some(period) if period.end == before => period.end = now,
+            _ => periods.push(now..now),
+        };
+        let nodes = gossipers::running(self).into_iter();
+        let nodes: Vec<_> = nodes.filter_map(|node| Some((node, self.gossip(node)?))).collect();
+        for (node, gossip) in &nodes {
+            for member in gossip.members().filter(|member| member.state == State::Alive) {
+                let id = member.boot;
+                let Some((other, owner)) = nodes.iter().find(|(_, it)| it.me().boot == id) else {
+                    continue;
+                };
+                let peer = views.peers.entry((node.machines[0], other.machines[0])).or_default();
+                extend(&mut peer.alive);
+                if gossip.directory(id).map(Replica::head) == owner.directory(id).map(Replica::head)
+                {
+                    extend(&mut peer.current);
+                }
+            }
+        }
+        self.views = views;
+    }
+}
+
+/// The time after `heal` in which a shutdown and the recovery from it have ended.
+const OBSERVATION: Duration = Duration::from_mins(2);
