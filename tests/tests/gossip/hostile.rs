@@ -198,7 +198,7 @@ fn forgotten_dead_member_is_told_of_its_death_and_can_refute_it() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
-    node.hear(&named(3), &[dead(&friend)]);
+    node.hear_of_death(&named(3), &friend);
     let day = Timing::default().gone + Duration::from_secs(1);
     node.now = node.now + day;
     node.pass(Duration::from_secs(2));
@@ -234,7 +234,8 @@ fn node_restarted_with_an_earlier_clock_raises_its_generation() {
     // outranks it.
     let mut node = Node::new();
     let old = named(2);
-    node.hear(&old, &[Message::Member(old.clone()), dead(&old)]);
+    node.hear(&old, &[Message::Member(old.clone())]);
+    node.hear_of_death(&named(3), &old);
     let new = Member { boot: InstanceId(50), generation: 3, ..old.clone() };
     let said = sent(&node.hear(&new, &[Message::Member(new.clone())]), new.addr);
     let held = Member { state: State::Dead, ..old };

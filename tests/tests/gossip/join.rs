@@ -5,7 +5,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::gossip::kit::{ME, Node, addr, dead, member, named, packet, sent, state_update};
+use crate::gossip::kit::{ME, Node, addr, member, named, packet, sent, state_update};
 use core::time::Duration;
 use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
@@ -109,7 +109,7 @@ fn readiness_does_not_wait_for_the_log_of_a_dead_member() {
     let other = if first.1 == InstanceId(2) { &seeds[1] } else { &seeds[0] };
     let actions = answer(&mut node, first, &[heads(other, 7)]);
     assert_eq!(ready(&actions), None, "the peer's log is still missing");
-    let actions = node.hear(&named(first.1.0), &[dead(other)]);
+    let actions = node.hear_of_death(&named(first.1.0), other);
     assert_eq!(ready(&actions), Some(true));
 }
 
@@ -274,7 +274,7 @@ fn dead_members_are_still_probed_after_many_members_have_left() {
     }
     let gone = named(2);
     node.hear(&gone, &[Message::Member(gone.clone())]);
-    node.hear(&named(3), &[dead(&gone)]);
+    node.hear_of_death(&named(3), &gone);
     let actions = node.pass(2 * Timing::default().contact);
     let said = sent(&actions, gone.addr);
     assert!(said.iter().any(|said| matches!(said, Message::Ping { .. })), "{said:?}");

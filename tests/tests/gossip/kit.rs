@@ -81,6 +81,14 @@ impl Node {
         self.actions()
     }
 
+    /// Reports the death of `member` twice, one probe interval apart, so that the node accepts it.
+    /// Returns the actions that follow the second report.
+    pub fn hear_of_death(&mut self, from: &Member, member: &Member) -> Vec<Action> {
+        self.hear(from, &[dead(member)]);
+        self.pass(Timing::default().probe);
+        self.hear(from, &[dead(member)])
+    }
+
     pub fn actions(&mut self) -> Vec<Action> {
         std::iter::from_fn(|| self.gossip.poll()).collect()
     }

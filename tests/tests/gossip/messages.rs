@@ -11,7 +11,7 @@ use core::time::Duration;
 use pico_core::Machine as _;
 use pico_core::gossip::directory::Op;
 use pico_core::gossip::wire::{Envelope, Head, Message, Scope, StateUpdate};
-use pico_core::gossip::{Action, Input, Member, State};
+use pico_core::gossip::{Action, Input, Member, State, Timing};
 use pico_core::id::InstanceId;
 
 #[test]
@@ -43,7 +43,7 @@ fn only_a_member_itself_can_announce_its_leave() {
 fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
-    node.hear(&named(3), &[dead(&friend)]);
+    node.hear_of_death(&named(3), &friend);
     let dead = |incarnation| {
         let (instance, by) = (ME, friend.boot);
         Message::Standing(StateUpdate { boot: instance, incarnation, state: State::Dead, by })
@@ -118,10 +118,12 @@ fn relayed_suspicion_does_not_count_as_an_independent_confirmation() {
 #[test]
 fn suspicion_of_a_dead_or_departed_member_is_corrected_without_a_loop() {
     let [friend, other] = [named(2), named(3)];
-    let left = state_update(&other, State::Left);
-    for (gone, state, by) in [(dead(&other), State::Dead, ME), (left, State::Left, other.boot)] {
+    for (state, by) in [(State::Dead, ME), (State::Left, other.boot)] {
         let mut node = among(&[friend.clone(), other.clone()]);
-        node.hear(&friend, &[gone]);
+        match state {
+            State::Dead => node.hear_of_death(&friend, &other),
+            _ => node.hear(&friend, &[state_update(&other, state)]),
+        };
         let agreed = StateUpdate { boot: other.boot, incarnation: 0, state, by };
         let mut answered = |said: Message| state_updates(&node.hear(&friend, &[said]), &friend);
         let suspect = Member { state: State::Suspect, ..other.clone() };
@@ -170,6 +172,21 @@ fn death_reported_by_a_peer_counts_as_a_refutable_suspicion() {
     }
 }
 
+#[test]
+fn rumor_of_a_death_is_accepted_only_after_the_member_could_have_refuted_it() {
+    let friends = [named(2), named(3)];
+    let [accused, accuser] = &friends;
+    let mut node = among(&friends);
+    for _ in 0..2 {
+        node.hear(accuser, &[dead(accused)]);
+        assert_eq!(node.state(2), Some(State::Suspect));
+    }
+    node.pass_among(Timing::default().probe, &friends[1..]);
+    assert_eq!(node.state(2), Some(State::Suspect));
+    node.hear(accuser, &[dead(accused)]);
+    assert_eq!(node.state(2), Some(State::Dead));
+}
+
 /// Returns the member state reports (`StateUpdate`) that were sent to the member `to`.
 fn state_updates(actions: &[Action], to: &Member) -> Vec<StateUpdate> {
     let update = |one| match one {
@@ -193,7 +210,7 @@ fn endpoints_of_a_dead_member_are_withdrawn() {
     let ops = Message::Ops { boot: friend.boot, first: 1, ops: vec![op(1)] };
     let serves = |changes| Action::Serves { boot: InstanceId(2), changes };
     assert!(node.hear(&friend, &[ops]).contains(&serves(vec![op(1)])));
-    let told = node.hear(&named(3), &[dead(&friend)]);
+    let told = node.hear_of_death(&named(3), &friend);
     assert!(told.contains(&serves(vec![op(0)])), "{told:?}");
 }
 
@@ -215,7 +232,7 @@ fn draining_node_announces_the_leaving_state() {
 fn dead_members_are_probed_periodically() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
-    node.hear(&named(3), &[dead(&friend)]);
+    node.hear_of_death(&named(3), &friend);
     assert_eq!(node.state(2), Some(State::Dead));
     let actions = node.pass(Duration::from_secs(200));
     let asked = |said: &&Message| matches!(said, Message::Ping { .. });

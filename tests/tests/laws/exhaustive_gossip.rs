@@ -83,8 +83,13 @@ fn highest_ranked_member_update_wins_in_any_order() {
         let mut node = machine(Instant::ZERO, 0);
         let mut highest: Option<Member> = None;
         for left in (0..SAYINGS).rev() {
-            let said = saying(choices, 2);
+            let mut said = saying(choices, 2);
             hear(&mut node, &Message::Member(said.clone()));
+            // No time passes here, so a live member can still refute a claim of its death.
+            let is_live = |old: &Member| old.boot == said.boot && old.state.is_live();
+            if said.state == State::Dead && highest.as_ref().is_some_and(is_live) {
+                said.state = State::Suspect;
+            }
             let first = highest.as_ref().is_none_or(|old| said.rank() > old.rank());
             highest = if first { Some(said) } else { highest };
             let highest = highest.as_ref().unwrap();
@@ -112,21 +117,19 @@ fn state_only_update_of_a_known_member_acts_like_a_full_record() {
             let Member { boot: instance, incarnation, state, .. } = said;
             let own = [State::Alive, State::Leaving, State::Left].contains(&state);
             let by = if own { instance } else { InstanceId(8) };
-            let message = if choices.chance(1, 2) {
-                if state == State::Dead {
-                    // A third party's claim of death counts only as a suspicion of a live member,
-                    // and has no effect on any other member.
-                    let live = highest.state.is_live();
-                    said = if live {
-                        Member { state: State::Suspect, ..said }
-                    } else {
-                        highest.clone()
-                    };
-                }
-                Message::Standing(StateUpdate { boot: instance, incarnation, state, by })
-            } else {
+            let is_full_record = choices.chance(1, 2);
+            let message = if is_full_record {
                 Message::Member(said.clone())
+            } else {
+                Message::Standing(StateUpdate { boot: instance, incarnation, state, by })
             };
+            // A third party's claim of death counts only as a suspicion of a live member. Without
+            // the full record, the claim has no effect on any other member.
+            if state == State::Dead && highest.state.is_live() {
+                said.state = State::Suspect;
+            } else if state == State::Dead && !is_full_record {
+                said = highest.clone();
+            }
             hear(&mut node, &message);
             highest = if said.rank() > highest.rank() { said } else { highest };
             holds(&node, &highest);
