@@ -1,8 +1,6 @@
 //! Invariant 46: a response without a warning is true on every known node.
 
-use super::{
-    Excuse, Invariant, InvariantChecker, Violation, disruptions, gossipers, managed, running,
-};
+use super::{Excuse, Violation, disruptions, gossipers, managed, running};
 use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::kernel::MachineId;
@@ -25,17 +23,8 @@ pub(super) struct Checker {
     checked_revocations: BTreeSet<Instant>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 46,
-            name: "acknowledged",
-            description: "a change that is confirmed without a warning is in effect on every known \
-                          node, and a read without a warning lacks no change that is 20 s old",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         if !run.case.shape.operator || run.phase >= Phase::Idle {
             return Ok(());
         }
@@ -45,19 +34,17 @@ impl InvariantChecker for Checker {
                     let Query { method, path, to, .. } = query;
                     let detail =
                         format!("node-{to} answered {method} {path} without a warning, {why}");
-                    self.violation(run, detail).seen(format_args!("{query:?}"))
+                    Violation::new(run, detail).seen(format_args!("{query:?}"))
                 })?;
             }
         }
-        self.check_revocations(run).map_err(|why| self.violation(run, why))?;
+        self.check_revocations(run).map_err(|why| Violation::new(run, why))?;
         if run.is_before_heal(run.world.now()) {
             self.observe_membership(run);
         }
         Ok(())
     }
-}
 
-impl Checker {
     fn observe_membership(&mut self, run: &Run) {
         for node in gossipers::running(run) {
             for member in run.gossip(node).into_iter().flat_map(Machine::members) {

@@ -1,7 +1,9 @@
-//! Invariant 6: every request gets a response or a clean error.
+//! Invariant 6: every request gets a response or a clean error. Invariants 11 and 19 require the
+//! same of some requests, and so name the cause of a failure.
 
+use super::path::Path;
 use super::requests::FinishedRequest;
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Violation};
 use crate::actors::Outcome;
 use crate::case::Kind;
 use crate::run::{Phase, Run};
@@ -15,17 +17,8 @@ pub(super) struct Checker {
     ended: BTreeMap<u64, u32>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 6,
-            name: "answered",
-            description: "each request gets exactly one complete response or one clean error before \
-                       its deadline, and a complete response unless a fault is on its path",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for request in self.new.requests(run) {
             *self.ended.entry(request.record.id).or_default() += 1;
             let excuse = request.excuse(run);
@@ -36,7 +29,7 @@ impl InvariantChecker for Checker {
                 run.is_before_heal(request.record.began),
             );
             if run.verdicts.is_violation(has_failed, excuse) || !is_clean(run, &request) {
-                return Err(request.violation(self, run));
+                return Err(request.violation(run));
             }
         }
         // A gossip-only run has no requests.
@@ -47,13 +40,35 @@ impl InvariantChecker for Checker {
         match load.ids(false).chain(load.ids(true)).find(|id| self.ended.get(id) != Some(&1)) {
             Some(id) => {
                 let times = self.ended.get(&id).copied().unwrap_or_default();
-                Err(self
-                    .violation(run, format!("finished {times} times instead of once"))
+                Err(Violation::new(run, format!("finished {times} times instead of once"))
                     .of_request(id))
             }
             None => Ok(()),
         }
     }
+}
+
+/// Checks the requests that overlap the shutdown of a node, or of an agent of their endpoint.
+pub(super) fn during_shutdown(new: &mut Cursor, run: &Run) -> Result<(), Violation> {
+    check_some(new, run, |path| path.draining(run).next().is_some())
+}
+
+/// Checks the requests for endpoints of which a service is down.
+pub(super) fn during_dead_service(new: &mut Cursor, run: &Run) -> Result<(), Violation> {
+    check_some(new, run, |path| path.destination.has_dead_service(run, &(path.began..path.decided)))
+}
+
+fn check_some(
+    new: &mut Cursor,
+    run: &Run,
+    selects: impl Fn(&Path) -> bool,
+) -> Result<(), Violation> {
+    for request in new.requests(run).iter().filter(|request| selects(&request.path)) {
+        if run.verdicts.is_violation(request.has_failed(run), request.excuse(run)) {
+            return Err(request.violation(run));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether a request has ended in a way that is permitted even for a request that may fail.

@@ -1,6 +1,6 @@
 //! Invariant 17: only clients and agents with valid tokens are served.
 
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, disruptions};
+use super::{Cursor, Excuse, Violation, disruptions};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Kind, Member, Role};
 use crate::explain::describe;
@@ -16,30 +16,20 @@ pub(super) struct Checker {
     records: Cursor,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 17,
-            name: "authorized",
-            description: "if nodes require tokens, requests without a valid token are rejected, \
-                       valid tokens are accepted, and revoked agents lose all tunnels within 3 s \
-                       of the confirmation",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         if run.case.shape.token_lifetime.0.is_zero() {
             return Ok(());
         }
         // With endpoint rules, invariant 25 decides which requests need a token.
         if run.case.shape.has_rules() {
-            return self.check_revocations(run);
+            return Self::check_revocations(run);
         }
         for (machine, service) in super::services(run) {
             for arrival in self.arrivals.of(machine, service.arrivals()) {
                 if run.work.plan(arrival.id).is(Kind::Unauthorized) {
                     let violation =
-                        self.violation(run, "reached a service without a valid token".to_owned());
+                        Violation::new(run, "reached a service without a valid token".to_owned());
                     return Err(violation.of_request(arrival.id).at(arrival.began).by(machine));
                 }
             }
@@ -56,18 +46,16 @@ impl InvariantChecker for Checker {
                         && disruptions::wrong_date(run, record.began, record.ended).is_none()
                 };
                 if wrong {
-                    let violation = self.violation(run, describe::verdict(record, &plan));
+                    let violation = Violation::new(run, describe::verdict(record, &plan));
                     return Err(violation.of_request(record.id).at(record.ended).by(machine));
                 }
             }
         }
-        self.check_revocations(run)
+        Self::check_revocations(run)
     }
-}
 
-impl Checker {
     /// Checks that no agent keeps a tunnel after its token was revoked.
-    fn check_revocations(&self, run: &Run) -> Result<(), Violation> {
+    fn check_revocations(run: &Run) -> Result<(), Violation> {
         let now = run.world.now();
         let confirmations = run.confirmations();
         for ended in run.revocations().iter().filter(|one| now < one.until) {
@@ -89,7 +77,7 @@ impl Checker {
                 if now > ended.at + REVOCATION_DEADLINE {
                     let detail =
                         format!("no node confirmed the revocation of {}", ended.who.name());
-                    return Err(self.violation(run, detail));
+                    return Err(Violation::new(run, detail));
                 }
                 continue;
             };
@@ -100,7 +88,7 @@ impl Checker {
             if run.open_tunnels(agent, now).next().is_some() {
                 let detail =
                     format!("{} still has a tunnel after its token was revoked", ended.who.name());
-                return Err(self.violation(run, detail).by(machine));
+                return Err(Violation::new(run, detail).by(machine));
             }
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::disruptions::earlier;
 use super::routes::{Destination, UNDISTURBED};
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections};
+use super::{Cursor, Excuse, Violation, connections};
 use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
 use crate::run::{Phase, Run, Tunnel};
 use core::ops::Range;
@@ -10,13 +10,6 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::{EjectionCause, Event};
 use std::collections::BTreeMap;
-
-/// Checks the requests and connections in runs whose only fault is one silence.
-///
-/// The checker sees only what clients and services see. A call that a silent peer has swallowed
-/// either fails, or reaches a service after a timeout.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
 
 /// Hosts that do not receive each other's packets for a while, without any error.
 #[derive(Debug)]
@@ -38,49 +31,42 @@ struct Call {
     is_lost: bool,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 43,
-            name: "avoided",
-            description: "a silent agent or link swallows calls for at most 2 s while a healthy \
-                       route exists",
-        }
+/// Checks the requests and connections in runs whose only fault is one silence.
+///
+/// The checker sees only what clients and services see. A call that a silent peer has swallowed
+/// either fails, or reaches a service after a timeout.
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle {
+        return Ok(());
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle {
-            return Ok(());
+    let Some(silence) = Silence::of(&run.case) else { return Ok(()) };
+    let mut calls = requests(run);
+    calls.extend(streams(run));
+    calls.retain(|call| {
+        silence.period.start <= call.began && call.began + DELAY_MAX < silence.period.end
+    });
+    calls.sort_by_key(|call| call.began);
+    let mut first_losses = BTreeMap::new();
+    for call in calls {
+        if !run.verdicts.judge_unless(excuse(run, &silence, &call)) || !call.is_lost {
+            continue;
         }
-        let Some(silence) = Silence::of(&run.case) else { return Ok(()) };
-        let mut calls = requests(run);
-        calls.extend(streams(run));
-        calls.retain(|call| {
-            silence.period.start <= call.began && call.began + DELAY_MAX < silence.period.end
-        });
-        calls.sort_by_key(|call| call.began);
-        let mut first_losses = BTreeMap::new();
-        for call in calls {
-            if !run.verdicts.judge_unless(excuse(run, &silence, &call)) || !call.is_lost {
-                continue;
-            }
-            // Nodes share what they know about agents, but each node has its own links.
-            let observer = call.entry.filter(|_| silence.host.role == Role::Node);
-            let first = *first_losses.entry((call.endpoint, observer)).or_insert(call.began);
-            if call.began > first + AVOIDANCE {
-                let detail = format!(
-                    "call {} failed or hung, although it began {:.1?} after the first call that \
+        // Nodes share what they know about agents, but each node has its own links.
+        let observer = call.entry.filter(|_| silence.host.role == Role::Node);
+        let first = *first_losses.entry((call.endpoint, observer)).or_insert(call.began);
+        if call.began > first + AVOIDANCE {
+            let detail = format!(
+                "call {} failed or hung, although it began {:.1?} after the first call that \
                      the silence of {} had swallowed",
-                    call.id,
-                    call.began.since(first),
-                    silence.host.name(),
-                );
-                let violation = self.violation(run, detail).at(call.began);
-                return Err(violation.seen(format_args!("{call:?}, {silence:?}")));
-            }
+                call.id,
+                call.began.since(first),
+                silence.host.name(),
+            );
+            let violation = Violation::new(run, detail).at(call.began);
+            return Err(violation.seen(format_args!("{call:?}, {silence:?}")));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns why a call may be lost, or `None` if it has a route that the silence does not affect.

@@ -1,6 +1,6 @@
 //! Invariant 10: buffers are bounded, and a stalled stream does not block other streams.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Violation};
 use crate::case::{Kind, Role};
 use crate::run::Run;
 use core::time::Duration;
@@ -12,17 +12,8 @@ pub(super) struct Checker {
     new: Cursor,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 10,
-            name: "bounded",
-            description: "buffers stay within their windows, and a stalled stream never blocks \
-                       another stream for a second",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let limits = run.limits();
         let most = waiting_max(&limits);
         for instance in run.instances.alive() {
@@ -35,7 +26,7 @@ impl InvariantChecker for Checker {
                     let detail = format!(
                         "{waiting} bytes are buffered on one connection; the limit is {most}"
                     );
-                    return Err(self.violation(run, detail).by(*machine));
+                    return Err(Violation::new(run, detail).by(*machine));
                 }
             }
         }
@@ -43,7 +34,7 @@ impl InvariantChecker for Checker {
             let gap = request.record.gap;
             let is_own = request.plan.is(Kind::SlowReader) || request.plan.is(Kind::ServiceHangs);
             if !is_own && run.verdicts.is_violation(gap > GAP_MAX, request.delay_excuse(run)) {
-                let mut violation = request.violation(self, run);
+                let mut violation = request.violation(run);
                 violation.detail = format!("stalled for {gap:.1?} and {}", violation.detail);
                 return Err(violation);
             }

@@ -1,7 +1,7 @@
 //! Invariant 45: a process stays within its memory limit, and prefers small windows to resets.
 
 use super::requests::FinishedRequest;
-use super::{Cursor, Excuse, Invariant, InvariantChecker, KnownFailure, Violation};
+use super::{Cursor, Excuse, KnownFailure, Violation};
 use crate::actors::Outcome;
 use crate::case::Role;
 use crate::run::Run;
@@ -12,17 +12,8 @@ pub(super) struct Checker {
     new: Cursor,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 45,
-            name: "budgeted",
-            description: "a process buffers at most three quarters of its memory limit, and a \
-                          paused download continues unless the initial windows do not fit",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let limit = run.case.shape.memory_limit;
         if limit == 0 {
             return Ok(());
@@ -36,14 +27,14 @@ impl InvariantChecker for Checker {
             // The bound proves little while a process is far from it.
             if buffered > limit / 8 && run.verdicts.is_violation(buffered > limit / 4 * 3, None) {
                 let detail = format!("{buffered} bytes are buffered under a limit of {limit}");
-                return Err(self.violation(run, detail).by(instance.machines[0]));
+                return Err(Violation::new(run, detail).by(instance.machines[0]));
             }
         }
         for request in self.new.requests(run) {
             if run.case.load.has_paused_downloads(request.plan.endpoint)
                 && run.verdicts.is_violation(request.has_failed(run), request.excuse(run))
             {
-                return Err(request.violation(self, run));
+                return Err(request.violation(run));
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Invariant 9: the bytes received equal the bytes sent.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Violation};
 use crate::actors::{Client, Outcome, Record, Stray};
 use crate::case::Role;
 use crate::explain::describe;
@@ -17,17 +17,8 @@ pub(super) struct Checker {
     arrivals: Cursor,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 9,
-            name: "bytes",
-            description: "every byte and header is correct, a truncated body never looks complete, \
-                       and hop-by-hop headers are not forwarded",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for instance in run.instances.of(Role::Client) {
             let machine = instance.machines[0];
             let client = run.world.host::<Client>(machine);
@@ -35,7 +26,7 @@ impl InvariantChecker for Checker {
                 run.verdicts.judge();
                 if !record.leaked.is_empty() || matches!(record.outcome, Outcome::Wrong(_)) {
                     let plan = run.work.plan(record.id);
-                    let violation = self.violation(run, describe::verdict(record, &plan));
+                    let violation = Violation::new(run, describe::verdict(record, &plan));
                     let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
                     let violation = violation.of_request(record.id);
                     return Err(violation.at(record.ended).by(machine));
@@ -60,7 +51,7 @@ impl InvariantChecker for Checker {
                 let behind = stray.behind.map(|id| format!(" after the response to request {id}"));
                 let (behind, what) = (behind.unwrap_or_default(), stray.what.escape_debug());
                 let detail = format!("a client received unsolicited bytes{behind}: \"{what}\"");
-                let violation = self.violation(run, detail).seen(format_args!("{stray:?}"));
+                let violation = Violation::new(run, detail).seen(format_args!("{stray:?}"));
                 return Err(violation.at(stray.at).by(machine));
             }
         }
@@ -77,7 +68,7 @@ impl InvariantChecker for Checker {
                 let plan = run.work.plan(arrival.id);
                 let arrived = describe::arrived(&service.served().to_string(), arrival);
                 let detail = format!("{arrived}; {}", describe::plan_summary(&plan));
-                let violation = self.violation(run, detail).of_request(arrival.id);
+                let violation = Violation::new(run, detail).of_request(arrival.id);
                 let violation = violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
                 return Err(violation.by(machine));
             }

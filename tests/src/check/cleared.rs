@@ -2,40 +2,26 @@
 
 use super::history::connected_agents;
 use super::problems::{Entry, ProblemList};
-use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Violation, gossipers};
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
 
 /// Checks the list that the operator requests at the end of the idle period.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 48,
-            name: "cleared",
-            description: "six minutes after the last fault and request, the list of problems has \
-                          only processes that are still down and settings that are still wrong",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    let Some(asked_at) = run.final_problems_at().filter(|_| run.phase == Phase::Idle) else {
+        return Ok(());
+    };
+    for list in ProblemList::all(run).filter(|list| list.query.began >= asked_at) {
+        let stale = list.entries().find(|entry| !still_holds(run, entry));
+        let excuse = Excuse::NoSeed.when(!gossipers::is_one_cluster(run));
+        if run.verdicts.judge_unless(excuse)
+            && let Some(Entry { kind, name, .. }) = stale
+        {
+            let detail = format!("{} still has {kind} for {name}", list.describe());
+            return Err(Violation::new(run, detail).seen(format_args!("{:?}", list.query)));
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let Some(asked_at) = run.final_problems_at().filter(|_| run.phase == Phase::Idle) else {
-            return Ok(());
-        };
-        for list in ProblemList::all(run).filter(|list| list.query.began >= asked_at) {
-            let stale = list.entries().find(|entry| !still_holds(run, entry));
-            let excuse = Excuse::NoSeed.when(!gossipers::is_one_cluster(run));
-            if run.verdicts.judge_unless(excuse)
-                && let Some(Entry { kind, name, .. }) = stale
-            {
-                let detail = format!("{} still has {kind} for {name}", list.describe());
-                return Err(self.violation(run, detail).seen(format_args!("{:?}", list.query)));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Returns whether the simulation still has the condition that an entry reports.

@@ -1,14 +1,10 @@
 //! Invariant 22: the traffic statistics match what the clients saw.
 
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::actors::{Client, Outcome};
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
 use std::collections::BTreeMap;
-
-/// Compares each endpoint's counters, summed over all nodes, with the records of its clients.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
 
 /// The requests for one endpoint.
 #[derive(Debug, Default)]
@@ -19,40 +15,30 @@ struct Sums {
     failures: BTreeMap<String, u64>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 22,
-            name: "counted",
-            description: "the traffic statistics count no request twice, and miss no response that a \
-                       client received unless a node has stopped",
-        }
+/// Compares each endpoint's counters, summed over all nodes, with the records of its clients.
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle || run.case.shape.gossip_only {
+        return Ok(());
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle || run.case.shape.gossip_only {
-            return Ok(());
-        }
-        let (counted, none) = (counted(run), Sums::default());
-        // A node takes its latest counts with it.
-        let is_whole = run.instances.of(Role::Node).all(Instance::is_alive);
-        for (endpoint, (sent, seen)) in seen(run) {
-            let counted = counted.get(endpoint).unwrap_or(&none);
-            let must_cover = run.verdicts.judge_unless(Excuse::LostState.when(!is_whole));
-            let covers = |(code, count)| counted.failures.get(code) >= Some(count);
-            let is_covered = counted.requests >= seen.requests
-                && counted.bytes_out >= seen.bytes_out
-                && seen.failures.iter().all(covers);
-            if counted.requests > sent || must_cover && !is_covered {
-                let detail = format!(
-                    "clients sent {sent} requests to {endpoint} and saw {seen:?}, but the nodes \
+    let (counted, none) = (counted(run), Sums::default());
+    // A node takes its latest counts with it.
+    let is_whole = run.instances.of(Role::Node).all(Instance::is_alive);
+    for (endpoint, (sent, seen)) in seen(run) {
+        let counted = counted.get(endpoint).unwrap_or(&none);
+        let must_cover = run.verdicts.judge_unless(Excuse::LostState.when(!is_whole));
+        let covers = |(code, count)| counted.failures.get(code) >= Some(count);
+        let is_covered = counted.requests >= seen.requests
+            && counted.bytes_out >= seen.bytes_out
+            && seen.failures.iter().all(covers);
+        if counted.requests > sent || must_cover && !is_covered {
+            let detail = format!(
+                "clients sent {sent} requests to {endpoint} and saw {seen:?}, but the nodes \
                      counted {counted:?}"
-                );
-                return Err(self.violation(run, detail));
-            }
+            );
+            return Err(Violation::new(run, detail));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 fn counted(run: &Run) -> BTreeMap<String, Sums> {

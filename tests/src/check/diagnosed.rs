@@ -5,16 +5,12 @@ use super::disruptions::earlier;
 use super::problems::{Entry, ProblemList};
 use super::requests::FinishedRequest;
 use super::routes::{Destination, UNDISTURBED};
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Excuse, Violation};
 use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
 use crate::run::{Instance, Phase, Run};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
-
-/// Compares each list of problems with the outcomes of the requests in the preceding 30 s.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
 
 /// The only fault of a run.
 #[derive(Debug)]
@@ -36,40 +32,30 @@ enum Culprit {
     Service(Member),
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 47,
-            name: "diagnosed",
-            description: "a fault that keeps failing requests appears in the list of problems \
-                          within 30 s, with the right node or endpoint",
-        }
+/// Compares each list of problems with the outcomes of the requests in the preceding 30 s.
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle || !run.case.shape.cluster_queries {
+        return Ok(());
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle || !run.case.shape.cluster_queries {
-            return Ok(());
-        }
-        let requests = Cursor::default().requests(run);
-        let incident = Incident::of(&run.case);
-        for list in ProblemList::all(run) {
-            let Some(start) = list.query.began.since(Instant::ZERO).checked_sub(DIAGNOSIS) else {
-                continue;
-            };
-            let window = Instant::ZERO + start..list.query.began;
-            let ended = list.query.ended.unwrap_or(window.end);
-            let culprit = incident
-                .as_ref()
-                .filter(|it| it.period.start <= window.start && ended < it.period.end)
-                .filter(|it| was_intact_before(run, it.period.start))
-                .map(|it| it.culprit);
-            check_list(run, &list, &requests, &window, culprit).map_err(|why| {
-                let violation = self.violation(run, format!("{} {why}", list.describe()));
-                violation.at(ended).seen(format_args!("{:?}, {incident:?}", list.query))
-            })?;
-        }
-        Ok(())
+    let requests = Cursor::default().requests(run);
+    let incident = Incident::of(&run.case);
+    for list in ProblemList::all(run) {
+        let Some(start) = list.query.began.since(Instant::ZERO).checked_sub(DIAGNOSIS) else {
+            continue;
+        };
+        let window = Instant::ZERO + start..list.query.began;
+        let ended = list.query.ended.unwrap_or(window.end);
+        let culprit = incident
+            .as_ref()
+            .filter(|it| it.period.start <= window.start && ended < it.period.end)
+            .filter(|it| was_intact_before(run, it.period.start))
+            .map(|it| it.culprit);
+        check_list(run, &list, &requests, &window, culprit).map_err(|why| {
+            let violation = Violation::new(run, format!("{} {why}", list.describe()));
+            violation.at(ended).seen(format_args!("{:?}, {incident:?}", list.query))
+        })?;
     }
+    Ok(())
 }
 
 fn check_list(

@@ -1,6 +1,6 @@
 //! Invariant 41: a full table of UDP flows evicts in the order of `spec/udp.md`.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::Violation;
 use crate::kernel::{FlowDecision, ObservedFlow, SMALL_FLOW_TABLE};
 use crate::run::Run;
 use crate::sometimes;
@@ -13,24 +13,15 @@ pub(super) struct Checker {
     checked: usize,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 41,
-            name: "evicted",
-            description: "UDP flows are evicted only at a limit, unanswered ones first and then \
-                          the longest idle of the largest tenant, and active sessions stay",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let decisions = run.world.flow_decisions();
         for (machine, decision) in &decisions[self.checked..] {
             run.verdicts.judge();
             if let Some(mistake) = find_mistake(decision) {
                 let ObservedFlow { client, port, .. } = decision.newcomer;
                 let detail = format!("for a datagram from {client} to {port}, the node {mistake}");
-                let violation = self.violation(run, detail).by(*machine).at(decision.at);
+                let violation = Violation::new(run, detail).by(*machine).at(decision.at);
                 return Err(violation.seen(format_args!("{decision:#?}")));
             }
             let evicted = decision.evicted.as_ref();

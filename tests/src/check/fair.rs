@@ -1,6 +1,6 @@
 //! Invariant 18: an endpoint within its limits is served whatever another endpoint does.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Violation};
 use crate::run::Run;
 use core::time::Duration;
 
@@ -10,16 +10,8 @@ pub(super) struct Checker {
     new: Cursor,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 18,
-            name: "fair",
-            description: "an endpoint within its limits is served whatever another endpoint does",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         if run.case.load.greedy_endpoints == 0 {
             return Ok(());
         }
@@ -34,7 +26,7 @@ impl InvariantChecker for Checker {
             // An HTTP/2 client may itself hold a request until it has a free stream.
             let is_timed = request.delay_excuse(run).is_none() && !run.case.shape.http2;
             if request.has_failed(run) || is_timed && took > request.plan.think + DELAY_MAX {
-                let mut violation = request.violation(self, run);
+                let mut violation = request.violation(run);
                 violation.detail = format!("waited {took:.1?} and {}", violation.detail);
                 return Err(violation);
             }

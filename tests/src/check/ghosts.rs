@@ -1,8 +1,8 @@
 //! Invariant 2: a cluster member that was declared dead stays dead, unless it announces a newer
 //! generation or incarnation number.
 
+use super::Violation;
 use super::gossipers::{self, Finding, Gossiper, RoundRobin};
-use super::{Invariant, InvariantChecker, Violation};
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
 use pico_core::gossip::Member;
@@ -16,17 +16,8 @@ pub(super) struct Checker {
     round_robin: RoundRobin,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 2,
-            name: "ghosts",
-            description: "a member that is dead or has left returns only by announcing a newer \
-                       generation or incarnation",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let all = gossipers::all(run);
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);
         let checked = self.tombstones.check(&all, &some);
@@ -35,7 +26,7 @@ impl InvariantChecker for Checker {
         }
         match checked {
             Ok(()) => Ok(()),
-            Err(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
+            Err(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Invariant 21: the history and the webhook agree with what happened.
 
-use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Violation, gossipers};
 use crate::case::{Fault, Role};
 use crate::run::{Instance, Phase, Run};
 use crate::sometimes;
@@ -10,32 +10,18 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks the nodes' histories and the webhook's events, once the cluster is at rest.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 21,
-            name: "history",
-            description: "at rest, all nodes have the same history, which lists each connected \
-                          agent once, and the webhook's last event matches each endpoint's state",
-        }
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle || !run.case.shape.history {
+        return Ok(());
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle || !run.case.shape.history {
-            return Ok(());
-        }
-        if !run.verdicts.judge_unless(Excuse::NoSeed.when(!gossipers::is_one_cluster(run))) {
-            return Ok(());
-        }
-        let agents = connected_agents(run);
-        let online = agents.iter().map(|(agent, _)| run.endpoint_of(agent.member)).collect();
-        check_histories(run, &agents, &online)
-            .and_then(|()| check_webhook(run, &online))
-            .map_err(|why| self.violation(run, why))
+    if !run.verdicts.judge_unless(Excuse::NoSeed.when(!gossipers::is_one_cluster(run))) {
+        return Ok(());
     }
+    let agents = connected_agents(run);
+    let online = agents.iter().map(|(agent, _)| run.endpoint_of(agent.member)).collect();
+    check_histories(run, &agents, &online)
+        .and_then(|()| check_webhook(run, &online))
+        .map_err(|why| Violation::new(run, why))
 }
 
 /// Returns the agents that have tunnels, each with the names of those tunnels' nodes.

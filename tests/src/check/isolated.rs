@@ -1,7 +1,7 @@
 //! Invariant 4: packets from outside the cluster have no effect.
 
+use super::Violation;
 use super::gossipers::{self, Finding, Gossiper, RoundRobin};
-use super::{Invariant, InvariantChecker, Violation};
 use crate::case::{Fault, Intrusion};
 use crate::run::{Phase, Run};
 use pico_core::gossip::Counts;
@@ -14,17 +14,8 @@ pub(super) struct Checker {
     round_robin: RoundRobin,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 4,
-            name: "isolated",
-            description: "forged packets, replayed packets and packets from another cluster have no \
-                       effect",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let ours = gossipers::all(run);
         let theirs = gossipers::foreign(run);
         let some = self.round_robin.of(&ours, run.phase == Phase::Idle);
@@ -41,7 +32,7 @@ impl InvariantChecker for Checker {
             .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
             .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
         match found {
-            Some(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
+            Some(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! Invariant 26: quotas and rate limits are enforced as specified (`spec/access.md`).
 
 use super::disruptions::earlier;
-use super::{Cursor, Invariant, InvariantChecker, Violation, connections, ruled};
+use super::{Cursor, Violation, connections, ruled};
 use crate::actors::tcp::TcpOutcome;
 use crate::case::{Role, TcpWay};
 use crate::kernel::MachineId;
@@ -16,41 +16,26 @@ use pico_core::quotas::Quota;
 
 /// Checks the services' records for excess, the clients' records for needless refusals, and the idle
 /// nodes for leaked reservations.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 26,
-            name: "limited",
-            description: "quotas and rate limits are not exceeded, refuse nothing that is clearly \
-                          within them, and reserve nothing for closed connections",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle || run.case.shape.quotas.is_empty() {
+        return Ok(());
+    }
+    let admitted = admitted(run);
+    for node in run.instances.of(Role::Node) {
+        for (quota, most) in run.case.shape.quota_limits() {
+            run.verdicts.judge();
+            check_excess(run, node, &admitted, quota, most)
+                .and_then(|()| check_reservations(run, node, quota))
+                .map_err(|why| format!("{}, with {} of {most}: {why}", node.name, quota.key()))
+                .map_err(|why| Violation::new(run, why).by(node.machines[0]))?;
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle || run.case.shape.quotas.is_empty() {
-            return Ok(());
-        }
-        let admitted = admitted(run);
-        for node in run.instances.of(Role::Node) {
-            for (quota, most) in run.case.shape.quota_limits() {
-                run.verdicts.judge();
-                check_excess(run, node, &admitted, quota, most)
-                    .and_then(|()| check_reservations(run, node, quota))
-                    .map_err(|why| format!("{}, with {} of {most}: {why}", node.name, quota.key()))
-                    .map_err(|why| self.violation(run, why).by(node.machines[0]))?;
-            }
-        }
-        let visits = run.visits();
-        let Some(visit) = visits.iter().find(|visit| is_needlessly_refused(run, &visits, visit))
-        else {
-            return Ok(());
-        };
-        let detail = format!("request or connection {} was refused within all quotas", visit.id);
-        Err(self.violation(run, detail).at(visit.decided).seen(format_args!("{visit:?}")))
-    }
+    let visits = run.visits();
+    let Some(visit) = visits.iter().find(|visit| is_needlessly_refused(run, &visits, visit)) else {
+        return Ok(());
+    };
+    let detail = format!("request or connection {} was refused within all quotas", visit.id);
+    Err(Violation::new(run, detail).at(visit.decided).seen(format_args!("{visit:?}")))
 }
 
 /// A request or TCP connection that has reached a service, and so has passed all limits.

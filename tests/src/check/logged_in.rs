@@ -2,7 +2,7 @@
 
 use super::path::Path;
 use super::routes::Destination;
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::actors::{PageLoad, Step};
 use crate::case::{Member, Role};
 use crate::login::{LIFETIME, SITES, USERS};
@@ -17,17 +17,8 @@ pub(super) struct Checker {
     checked: usize,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 32,
-            name: "logged-in",
-            description: "any node continues a login, and a session admits exactly its user at \
-                          its site until it expires",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let loads = run.page_loads();
         for load in &loads[core::mem::replace(&mut self.checked, loads.len())..] {
             // Two clocks can err in opposite directions, and each counts whole seconds.
@@ -41,8 +32,7 @@ impl InvariantChecker for Checker {
                 || !(has_failed || is_correct(load, error, admitted))
             {
                 let detail = format!("{:?} got the status {}", load.step, load.status);
-                return Err(self
-                    .violation(run, detail)
+                return Err(Violation::new(run, detail)
                     .seen(format_args!("{load:?}"))
                     .at(load.ended));
             }

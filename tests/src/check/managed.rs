@@ -1,6 +1,6 @@
 //! Invariant 31: changes of managed objects have one order, last and spread, and usage adds up.
 
-use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Violation, gossipers};
 use crate::actors::{Answer, Client, Outcome, Query};
 use crate::case::Role;
 use crate::kernel::MachineId;
@@ -26,18 +26,8 @@ struct Seen {
     removed: BTreeSet<String>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 31,
-            name: "managed",
-            description: "a confirmed change of a tenant's objects lasts and reaches all nodes, \
-                          simultaneous changes have one order, removed access never returns, \
-                          and usage counts each request once",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let last = run.vendor_queries().last();
         let is_active = last.is_some_and(|it| run.world.now() < it.began + Duration::from_secs(5));
         for node in
@@ -49,14 +39,14 @@ impl InvariantChecker for Checker {
             if is_due && !registry.is_pending {
                 let result =
                     seen.update(registry).and_then(|()| check_changes(run, node, registry));
-                result.map_err(|why| self.violation(run, format!("{} {why}", node.name)))?;
+                result.map_err(|why| Violation::new(run, format!("{} {why}", node.name)))?;
             }
         }
         if run.phase == Phase::Idle {
             check_tokens(run)
                 .and_then(|()| check_races(run))
                 .and_then(|()| check_usage(run))
-                .map_err(|it| self.violation(run, it))?;
+                .map_err(|it| Violation::new(run, it))?;
         }
         Ok(())
     }

@@ -1,5 +1,4 @@
-//! The invariants that every run must satisfy. Each invariant has a number, a name, a one-sentence
-//! description, and a checker in its own file.
+//! The invariants that every run must satisfy. `catalog.rs` lists them.
 
 mod acknowledged;
 mod answered;
@@ -8,6 +7,7 @@ mod avoided;
 mod bounded;
 mod budgeted;
 mod bytes;
+mod catalog;
 mod certified;
 mod cleared;
 mod cluster_queries;
@@ -16,7 +16,6 @@ mod conserved;
 mod counted;
 mod diagnosed;
 pub(crate) mod disruptions;
-mod drained;
 mod evicted;
 mod excuse;
 mod expected;
@@ -44,7 +43,6 @@ mod requests;
 mod rest;
 mod restarted;
 mod resumed;
-mod retried;
 mod returned;
 mod revoked;
 mod routes;
@@ -61,6 +59,7 @@ mod visited;
 mod visits;
 mod withdrawn;
 
+pub use catalog::{checkers, invariants};
 pub(crate) use disruptions::Disruption;
 pub use excuse::{Excuse, KnownFailure};
 pub use expected::EXPECTATION;
@@ -73,11 +72,10 @@ use crate::kernel::MachineId;
 use crate::run::Run;
 use core::fmt;
 use pico_core::Instant;
-use protection::Law;
 use std::collections::BTreeMap;
 
 /// A property that every run must satisfy.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Invariant {
     /// The number by which the documentation refers to the invariant.
     pub number: u8,
@@ -87,20 +85,30 @@ pub struct Invariant {
     pub description: &'static str,
 }
 
-/// An invariant checker, which the simulator calls periodically during a run.
-pub trait InvariantChecker {
-    /// Returns the invariant that this checker verifies.
-    fn invariant(&self) -> Invariant;
+/// An invariant and its check, which the simulator calls periodically during a run.
+pub struct Checker {
+    /// The invariant that the check verifies.
+    pub invariant: Invariant,
+    pub(crate) check: Box<Check>,
+}
 
-    /// Checks the current state of the run.
-    ///
-    /// # Errors
-    /// Returns the first violation found.
-    fn check(&mut self, run: &Run) -> Result<(), Violation>;
+/// Checks the current state of a run, and returns the first violation.
+type Check = dyn FnMut(&Run) -> Result<(), Violation>;
 
-    /// Creates a violation of this checker's invariant at the current simulated time.
-    fn violation(&self, run: &Run, detail: String) -> Violation {
-        Violation::new(self.invariant(), run, detail)
+impl Checker {
+    fn new(
+        number: u8,
+        name: &'static str,
+        description: &'static str,
+        check: impl FnMut(&Run) -> Result<(), Violation> + 'static,
+    ) -> Self {
+        Self { invariant: Invariant { number, name, description }, check: Box::new(check) }
+    }
+}
+
+impl fmt::Debug for Checker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.invariant.fmt(f)
     }
 }
 
@@ -122,7 +130,9 @@ pub struct Violation {
 }
 
 impl Violation {
-    fn new(invariant: Invariant, run: &Run, detail: String) -> Self {
+    /// Creates a violation of the invariant that is being checked, at the current simulated time.
+    fn new(run: &Run, detail: String) -> Self {
+        let invariant = run.verdicts.selected();
         let at = run.world.now();
         Self { invariant, at, machine: None, request: None, detail, dump: "".into() }
     }
@@ -146,9 +156,7 @@ impl Violation {
     fn of_request(self, id: u64) -> Self {
         Self { request: Some(id), ..self }
     }
-}
 
-impl Violation {
     /// Returns the invariant's number, name and description and the time of the violation, without
     /// the details.
     pub fn headline(&self) -> String {
@@ -171,69 +179,6 @@ impl fmt::Display for Violation {
         }
         write!(f, "{}", self.detail)
     }
-}
-
-/// Returns a new checker for every invariant.
-pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
-    vec![
-        Box::new(running::Checker),
-        Box::<fair::Checker>::default(),
-        Box::<budgeted::Checker>::default(),
-        Box::<bounded::Checker>::default(),
-        // These come before invariant 6, because they name the cause of a failed request.
-        Box::<restarted::Checker>::default(),
-        Box::<drained::Checker>::default(),
-        Box::<retried::Checker>::default(),
-        Box::<answered::Checker>::default(),
-        Box::<once::Checker>::default(),
-        Box::<placed::Checker>::default(),
-        Box::<bytes::Checker>::default(),
-        Box::<streams::Checker>::default(),
-        Box::<survived::Checker>::default(),
-        Box::<avoided::Checker>::default(),
-        Box::<resumed::Checker>::default(),
-        Box::<unharmed::Checker>::default(),
-        Box::<moved::Checker>::default(),
-        Box::<rest::Checker>::default(),
-        Box::<conserved::Checker>::default(),
-        Box::<prefix::Checker>::default(),
-        Box::<ghosts::Checker>::default(),
-        Box::<truth::Checker>::default(),
-        Box::<isolated::Checker>::default(),
-        Box::<quiet::Checker>::default(),
-        Box::<returned::Checker>::default(),
-        Box::<told::Checker>::default(),
-        Box::<handshakes::Checker>::default(),
-        Box::<authorized::Checker>::default(),
-        Box::<ruled::Checker>::default(),
-        Box::<limited::Checker>::default(),
-        Box::<certified::Checker>::default(),
-        Box::<revoked::Checker>::default(),
-        Box::<acknowledged::Checker>::default(),
-        Box::<managed::Checker>::default(),
-        Box::<ports::Checker>::default(),
-        Box::<replicated::Checker>::default(),
-        Box::<history::Checker>::default(),
-        Box::<counted::Checker>::default(),
-        Box::<logged_in::Checker>::default(),
-        Box::new(Law::Restricted),
-        Box::new(Law::Closed),
-        Box::new(Law::Owned),
-        Box::new(Law::Established),
-        Box::<withdrawn::Checker>::default(),
-        Box::<visited::Checker>::default(),
-        Box::<evicted::Checker>::default(),
-        Box::<sessions::Checker>::default(),
-        Box::new(diagnosed::Checker),
-        Box::new(cleared::Checker),
-    ]
-}
-
-/// Returns all invariants, ordered by number.
-pub fn invariants() -> Vec<Invariant> {
-    let mut all: Vec<_> = checkers().iter().map(|checker| checker.invariant()).collect();
-    all.sort_by_key(|invariant| invariant.number);
-    all
 }
 
 /// Tracks, for each state machine, how much of its append-only list of records has been checked.

@@ -1,51 +1,36 @@
 //! Invariant 28: a draining node waits for the agents that can move.
 
 use super::routes::Destination;
-use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions};
+use super::{Excuse, Violation, disruptions};
 use crate::case::{Member, Role};
 use crate::run::{Instance, Phase, Run, Tunnel};
 use core::time::Duration;
 use pico_core::Instant;
 
 /// Checks that no endpoint goes offline because its node shuts down.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 28,
-            name: "moved",
-            description: "a draining node takes no endpoint offline whose agents can move to \
-                       another node within the grace period",
-        }
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle {
+        return Ok(());
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle {
-            return Ok(());
-        }
-        for (index, endpoint) in run.work.endpoints.iter().enumerate() {
-            for tunnel in run.tunnels.of(endpoint) {
-                let node = run.node_of(tunnel);
-                let closed = run.closed_at(tunnel);
-                if !could_wait(run, node, closed) {
-                    continue;
-                }
-                let is_open =
-                    |other: &Tunnel| other.opened <= closed && closed < run.closed_at(other);
-                let is_offline = !run.tunnels.of(endpoint).any(is_open);
-                let excuse = excuse(run, tunnel, closed).or_else(|| {
-                    Destination::of_load(run, index).outage(run, closed..closed).refusal_by_quota()
-                });
-                if run.verdicts.is_violation(is_offline, excuse) {
-                    let detail = format!("{} closed the last tunnel of {endpoint}", node.name);
-                    return Err(self.violation(run, detail).at(closed).by(tunnel.agent_socket.0));
-                }
+    for (index, endpoint) in run.work.endpoints.iter().enumerate() {
+        for tunnel in run.tunnels.of(endpoint) {
+            let node = run.node_of(tunnel);
+            let closed = run.closed_at(tunnel);
+            if !could_wait(run, node, closed) {
+                continue;
+            }
+            let is_open = |other: &Tunnel| other.opened <= closed && closed < run.closed_at(other);
+            let is_offline = !run.tunnels.of(endpoint).any(is_open);
+            let excuse = excuse(run, tunnel, closed).or_else(|| {
+                Destination::of_load(run, index).outage(run, closed..closed).refusal_by_quota()
+            });
+            if run.verdicts.is_violation(is_offline, excuse) {
+                let detail = format!("{} closed the last tunnel of {endpoint}", node.name);
+                return Err(Violation::new(run, detail).at(closed).by(tunnel.agent_socket.0));
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns what, other than the rate of new connections, can keep an agent from moving.

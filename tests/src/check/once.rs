@@ -1,6 +1,6 @@
 //! Invariant 7: non-idempotent requests are delivered at most once.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Violation};
 use crate::explain::describe;
 use crate::run::Run;
 use std::collections::BTreeMap;
@@ -12,17 +12,8 @@ pub(super) struct Checker {
     arrived: BTreeMap<u64, usize>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 7,
-            name: "once",
-            description: "a non-idempotent request reaches a service at most once, and an idempotent \
-                       request at most four times",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for (machine, service) in super::services(run) {
             for arrival in self.new.of(machine, service.arrivals()) {
                 run.verdicts.judge();
@@ -35,7 +26,7 @@ impl InvariantChecker for Checker {
                         "reached a service {count} times; {}",
                         describe::plan_summary(&plan)
                     );
-                    let violation = self.violation(run, detail).of_request(arrival.id);
+                    let violation = Violation::new(run, detail).of_request(arrival.id);
                     let violation =
                         violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
                     return Err(violation.at(arrival.began).by(machine));

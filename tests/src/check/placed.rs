@@ -1,6 +1,6 @@
 //! Invariant 8: requests are routed to the correct endpoint.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Violation};
 use crate::actors::{Client, Outcome};
 use crate::case::Role;
 use crate::explain::describe;
@@ -18,18 +18,8 @@ pub(super) struct Checker {
     saw: BTreeSet<(u64, MachineId)>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 8,
-            name: "placed",
-            description: "a request reaches only an upstream registered for its endpoint, over at \
-                       most one hop between nodes, and the response comes from a service that \
-                       received the request",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for instance in run.instances.of(Role::Service) {
             let machine = instance.machines[0];
             let endpoint = instance.member.at % run.case.shape.endpoints;
@@ -41,7 +31,7 @@ impl InvariantChecker for Checker {
                 if plan.endpoint != endpoint {
                     let arrived = describe::arrived(&instance.name, arrival);
                     let detail = format!("{arrived}; {}", describe::plan_summary(&plan));
-                    let violation = self.violation(run, detail).of_request(arrival.id);
+                    let violation = Violation::new(run, detail).of_request(arrival.id);
                     let violation =
                         violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
                     return Err(violation.at(arrival.began).by(machine));
@@ -57,7 +47,7 @@ impl InvariantChecker for Checker {
                 let (asked, sent) = (counters.requests.accepted, counters.calls.by_link);
                 if sent > asked + counters.calls.retried {
                     let detail = format!("{sent} calls for {asked} requests: {:?}", counters.calls);
-                    return Err(self.violation(run, detail).by(*machine));
+                    return Err(Violation::new(run, detail).by(*machine));
                 }
             }
         }
@@ -73,7 +63,7 @@ impl InvariantChecker for Checker {
                     let plan = run.work.plan(record.id);
                     let verdict = describe::verdict(record, &plan);
                     let detail = format!("never reached {service}, but {verdict}");
-                    let violation = self.violation(run, detail).of_request(record.id);
+                    let violation = Violation::new(run, detail).of_request(record.id);
                     let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
                     return Err(violation.at(record.ended).by(machine));
                 }

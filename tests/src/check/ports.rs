@@ -1,6 +1,6 @@
 //! Invariant 34: a public port leads only to the tenant for whom the operator has reserved it.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::Violation;
 use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
@@ -15,27 +15,16 @@ pub(super) struct Checker {
     tenants: BTreeMap<u16, String>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 34,
-            name: "ports",
-            description: "a public port leads only to the tenant for whom it was reserved, and at \
-                          rest, a node listens on exactly the assigned ports",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let nodes = run.instances.of(Role::Node).filter(|it| it.is_alive() && !it.foreign);
         for node in nodes.filter(|_| run.case.shape.public_ports) {
             self.check_node(run, node)
-                .map_err(|why| self.violation(run, format!("{} {why}", node.name)))?;
+                .map_err(|why| Violation::new(run, format!("{} {why}", node.name)))?;
         }
         Ok(())
     }
-}
 
-impl Checker {
     fn check_node(&mut self, run: &Run, node: &Instance) -> Result<(), String> {
         let open: BTreeSet<_> =
             node.machines.iter().flat_map(|it| run.world.public_ports(*it)).collect();

@@ -1,8 +1,8 @@
 //! Invariant 1: each node logs the changes to its endpoints, and every replica of that log at
 //! another node is a prefix of it.
 
+use super::Violation;
 use super::gossipers::{self, Finding, Gossiper, RoundRobin};
-use super::{Invariant, InvariantChecker, Violation};
 use crate::hash::Hash;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
@@ -18,17 +18,8 @@ pub(super) struct Checker {
     round_robin: RoundRobin,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 1,
-            name: "prefix",
-            description: "a replica is a prefix of its owner's log, its (generation, incarnation, \
-                       head) never decreases, and only the owner writes the log",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let all = gossipers::all(run);
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);
         if all.len() > 1 {
@@ -36,7 +27,7 @@ impl InvariantChecker for Checker {
         }
         match self.logs.check(&all, &some) {
             Ok(()) => Ok(()),
-            Err(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
+            Err(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::disruptions::TRANSIT;
 use super::visits::{self, FinishedVisit};
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::actors::SiteArrival;
 use crate::case::{Answer, Fault, Role, Traffic};
 use crate::run::Instance;
@@ -22,50 +22,26 @@ pub(super) enum Law {
     Established,
 }
 
-impl InvariantChecker for Law {
-    fn invariant(&self) -> Invariant {
-        let (number, name, description) = match self {
-            Self::Restricted => (
-                36,
-                "restricted",
-                "a visit reaches a service only if it passes all rules that apply",
-            ),
-            Self::Closed => {
-                (38, "closed", "an endpoint opens only by a command that asks for that")
-            }
-            Self::Owned => (
-                39,
-                "owned",
-                "a name has one owner, and keeps its protection when it changes hands",
-            ),
-            Self::Established => (
-                40,
-                "established",
-                "a node that lacks the cluster's rules admits nobody, and is not ready",
-            ),
-        };
-        Invariant { number, name, description }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if *self == Self::Owned
+impl Law {
+    pub(super) fn check(self, run: &Run) -> Result<(), Violation> {
+        if self == Self::Owned
             && let Some((change, query)) = &run.administration.wrong_response
             && change.is_forbidden()
         {
             let detail = format!("{change:?} got {:?} {}", query.answer, query.body);
-            return Err(self.violation(run, detail));
+            return Err(Violation::new(run, detail));
         }
-        let excuse = Excuse::NoSeed.when(*self == Self::Established && has_incomplete_dns(run));
-        if *self == Self::Established
+        let excuse = Excuse::NoSeed.when(self == Self::Established && has_incomplete_dns(run));
+        if self == Self::Established
             && let Some(is_ready) = readiness_of_isolated_node(run)
             && run.verdicts.is_violation(is_ready, excuse)
         {
-            return Err(self.violation(run, "the added node is ready without a peer".into()));
+            return Err(Violation::new(run, "the added node is ready without a peer".into()));
         }
         for visit in visits::at_rest(run) {
             let arrival = visit.arrivals.first();
             let decisions = visit.decisions(run, arrival.map_or(visit.ended, |arrival| arrival.at));
-            if Self::of(run, &visit, decisions[0]) != Some(*self) {
+            if Self::of(run, &visit, decisions[0]) != Some(self) {
                 continue;
             }
             let wrong = arrival.filter(|arrival| {
@@ -73,7 +49,7 @@ impl InvariantChecker for Law {
             });
             // Only a visit that must be refused counts as a test.
             if wrong.is_none()
-                && *self != Self::Closed
+                && self != Self::Closed
                 && decisions.iter().any(|decision| decision.is_admitted())
             {
                 continue;
@@ -89,14 +65,12 @@ impl InvariantChecker for Law {
                         arrival.site.endpoint()
                     )
                 };
-                return Err(visit.violation(self, run, &what));
+                return Err(visit.violation(run, &what));
             }
         }
         Ok(())
     }
-}
 
-impl Law {
     /// Returns the law that a visit tests.
     fn of(run: &Run, visit: &FinishedVisit<'_>, decision: Decision) -> Option<Self> {
         Some(match (visit.record.visit.host, decision) {

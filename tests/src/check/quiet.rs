@@ -1,7 +1,7 @@
 //! Invariant 5: gossip stays within its size limits, and a healthy cluster raises no suspicions.
 
 use super::gossipers::{self, Finding, Gossiper, RoundRobin};
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::case::Fault;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
@@ -19,33 +19,22 @@ pub(super) struct Checker {
     before: BTreeMap<MachineId, u64>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 5,
-            name: "quiet",
-            description: "no datagram exceeds the MTU, every queue, ring and table stays within its \
-                       limit, and a healthy cluster raises no suspicions",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let long = run.world.net().counts().datagrams_too_long;
         if long > 0 && mtu_suffices(run) {
-            return Err(self.violation(run, format!("{long} datagrams were too long")));
+            return Err(Violation::new(run, format!("{long} datagrams were too long")));
         }
         let all = gossipers::all(run);
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);
         let found = some.iter().find_map(|one| check_sizes(one).err());
         let found = found.or_else(|| self.suspicious(run, &all));
         match found {
-            Some(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
+            Some(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
             None => Ok(()),
         }
     }
-}
 
-impl Checker {
     /// Finds a node that raised or refuted a suspicion although no fault is active.
     fn suspicious(&mut self, run: &Run, all: &[Gossiper<'_>]) -> Option<Finding> {
         let link = &run.case.link;

@@ -1,6 +1,6 @@
 //! Invariant 24: records reach all nodes and all disks.
 
-use super::{Invariant, InvariantChecker, Violation, gossipers};
+use super::{Violation, gossipers};
 use crate::case::Role;
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
@@ -22,22 +22,13 @@ pub(super) struct Checker {
     expected: BTreeMap<MachineId, Records>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 24,
-            name: "replicated",
-            description: "after the faults, each record reaches all nodes and their disks within \
-                          45 s, and a node that shuts down stores all its records",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         if run.phase == Phase::Over {
             // The nodes of the last snapshot have shut down while no fault was active.
             let nodes = run.instances.of(Role::Node);
             let mut stopped = nodes.filter(|node| self.expected.contains_key(&node.machines[0]));
-            return stopped.try_for_each(|node| self.compare(run, node, &records(run, node)));
+            return stopped.try_for_each(|node| Self::compare(run, node, &records(run, node)));
         }
         let now = run.world.now();
         let is_settled = |since| now >= since + gossipers::bound(run);
@@ -50,7 +41,7 @@ impl InvariantChecker for Checker {
         let nodes = gossipers::running(run);
         for node in &nodes {
             if let Some(expected) = self.expected.get(&node.machines[0]) {
-                self.compare(run, node, expected)?;
+                Self::compare(run, node, expected)?;
             }
         }
         let all = nodes.iter().flat_map(|node| records(run, node).into_values());
@@ -65,11 +56,9 @@ impl InvariantChecker for Checker {
         (self.taken, self.expected) = (now, nodes.iter().map(expected).collect());
         Ok(())
     }
-}
 
-impl Checker {
     /// Checks that a node and its disk have the expected records, or newer versions.
-    fn compare(&self, run: &Run, node: &Instance, expected: &Records) -> Result<(), Violation> {
+    fn compare(run: &Run, node: &Instance, expected: &Records) -> Result<(), Violation> {
         let disk =
             run.disk(node.member).map(|disk| ("the disk of ", newest(disk.durable_records())));
         for (place, found) in [("", records(run, node))].into_iter().chain(disk) {
@@ -78,7 +67,7 @@ impl Checker {
                 if found.get(key).is_none_or(|found| rank(found) < rank(record)) {
                     let (name, version) = (String::from_utf8_lossy(&record.key), record.version);
                     let detail = format!("{place}{} lacks version {version} of {name}", node.name);
-                    return Err(self.violation(run, detail).by(node.machines[0]));
+                    return Err(Violation::new(run, detail).by(node.machines[0]));
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use super::path::{Failure, Path};
 use super::routes::Destination;
-use super::{Cursor, Excuse, InvariantChecker, Violation};
+use super::{Cursor, Excuse, Violation};
 use crate::actors::{Client, Outcome, Plan, Record, SICK};
 use crate::case::{Kind, Role};
 use crate::explain::describe;
@@ -73,7 +73,12 @@ impl FinishedRequest<'_> {
             Outcome::Error { code, .. } if LOSSES.contains(&code.as_str()) => Failure::Interrupted,
             Outcome::Error { code, .. } if code == SICK => Failure::Sick,
             Outcome::Error { status, .. } => Failure::of(Some(*status), has_arrived()),
-            _ => Failure::of(None, has_arrived()),
+            Outcome::Complete { .. }
+            | Outcome::Broken { .. }
+            | Outcome::Unreachable
+            | Outcome::Aborted
+            | Outcome::Silence
+            | Outcome::Wrong(_) => Failure::of(None, has_arrived()),
         })
     }
 
@@ -126,10 +131,10 @@ impl FinishedRequest<'_> {
     }
 
     /// Reports the request's outcome as a violation of a checker's invariant.
-    pub(super) fn violation(&self, checker: &impl InvariantChecker, run: &Run) -> Violation {
+    pub(super) fn violation(&self, run: &Run) -> Violation {
         let Self { record, plan, path, .. } = self;
         let detail = format!("{}\n  {}", describe::verdict(record, plan), path.describe(run));
-        let violation = checker.violation(run, detail);
+        let violation = Violation::new(run, detail);
         let violation = violation.seen(format_args!("{record:?}, {path:?}, planned as {plan:?}"));
         violation.of_request(record.id).at(record.ended).by(self.machine)
     }

@@ -1,6 +1,6 @@
 //! Invariant 12: an idle cluster leaks no resources, and every graceful shutdown finishes.
 
-use super::{Invariant, InvariantChecker, Violation};
+use super::Violation;
 use crate::actors::Client;
 use crate::case::{Member, Role};
 use crate::kernel::MachineId;
@@ -10,39 +10,25 @@ use pico_core::node::Worker;
 
 /// Checks for leaked resources once the cluster is idle, and for running processes after the final
 /// shutdown.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 12,
-            name: "rest",
-            description: "an idle cluster leaks no streams, timers, buffers or routes, and every \
-                       drain finishes",
-        }
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if matches!(run.phase, Phase::Idle | Phase::Over) {
+        run.verdicts.judge();
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if matches!(run.phase, Phase::Idle | Phase::Over) {
-            run.verdicts.judge();
+    let found = match run.phase {
+        Phase::Chaos | Phase::Healed | Phase::Stopping => None,
+        Phase::Idle => run.instances.alive().find_map(|instance| find_leak(run, instance)),
+        Phase::Over => run
+            .instances
+            .of(Role::Node)
+            .chain(run.instances.of(Role::Agent))
+            .find_map(still_running),
+    };
+    match found {
+        Some((machine, detail)) => {
+            let request = request_at(run, machine);
+            Err(Violation { request, ..Violation::new(run, detail).by(machine) })
         }
-        let found = match run.phase {
-            Phase::Chaos | Phase::Healed | Phase::Stopping => None,
-            Phase::Idle => run.instances.alive().find_map(|instance| find_leak(run, instance)),
-            Phase::Over => run
-                .instances
-                .of(Role::Node)
-                .chain(run.instances.of(Role::Agent))
-                .find_map(still_running),
-        };
-        match found {
-            Some((machine, detail)) => {
-                let request = request_at(run, machine);
-                Err(Violation { request, ..self.violation(run, detail).by(machine) })
-            }
-            None => Ok(()),
-        }
+        None => Ok(()),
     }
 }
 

@@ -6,7 +6,7 @@
 use super::disruptions::earlier;
 use super::requests::FinishedRequest;
 use super::routes::UNDISTURBED;
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, connections, disruptions};
+use super::{Cursor, Excuse, Violation, connections, disruptions};
 use crate::actors::Outcome;
 use crate::case::Role;
 use crate::run::{Exit, Instance, Phase, Run};
@@ -29,18 +29,8 @@ struct Transfer {
     received: Instant,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 44,
-            name: "restarted",
-            description: "a single server serves until just before it exits, waits for no \
-                          WebSocket, and its successor holds requests until the agents are back, \
-                          as does a cluster after an outage of all nodes",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         if run.case.shape.gossip_only {
             return Ok(());
         }
@@ -53,7 +43,7 @@ impl InvariantChecker for Checker {
                 && run.verdicts.judge_unless(hold_excuse(run, &request, stop))
                 && request.has_failed(run)
             {
-                return Err(request.violation(self, run));
+                return Err(request.violation(run));
             }
         }
         if run.phase != Phase::Over {
@@ -62,9 +52,7 @@ impl InvariantChecker for Checker {
         self.transfers.extend(other_transfers(run));
         run.instances.of(Role::Node).try_for_each(|node| self.check_shutdown(run, node))
     }
-}
 
-impl Checker {
     /// Checks that no node refuses a request at once while it must wait for the endpoint's agent.
     fn check_cluster(&mut self, run: &Run) -> Result<(), Violation> {
         for request in self.new.requests(run) {
@@ -76,7 +64,7 @@ impl Checker {
                 && run.verdicts.judge_unless(outage_excuse(run, &request, outage))
                 && is_refused
             {
-                return Err(request.violation(self, run));
+                return Err(request.violation(run));
             }
         }
         Ok(())
@@ -110,7 +98,7 @@ impl Checker {
             return Ok(());
         };
         let times = format_args!("stop: {stop:?}, ports closed: {closed:?}, exit: {exit:?}");
-        Err(self.violation(run, format!("{} {what}", node.name)).seen(times).at(closed))
+        Err(Violation::new(run, format!("{} {what}", node.name)).seen(times).at(closed))
     }
 
     /// Returns whether the server can have waited for a client to read the end of a response.

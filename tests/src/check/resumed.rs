@@ -4,7 +4,7 @@
 use super::connections::{self, FinishedConnection};
 use super::disruptions::{self, Disruption, Effect};
 use super::path::Path;
-use super::{Excuse, Invariant, InvariantChecker, Violation, gossipers};
+use super::{Excuse, Violation, gossipers};
 use crate::actors::tcp::TcpOutcome;
 use crate::case::{Member, Role};
 use crate::run::{Phase, Run};
@@ -12,40 +12,26 @@ use pico_core::internal::forward::Failure;
 use pico_core::internal::resume::DEFAULT_SUSPENSION_TIMEOUT;
 
 /// Checks the forwarded connections when the run has come to rest.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 30,
-            name: "resumed",
-            description: "a connection through a forwarder survives the faults of nodes and \
-                          networks, and frees its buffers when it ends",
-        }
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle {
+        return Ok(());
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle {
-            return Ok(());
-        }
-        for connection in connections::all(run) {
-            let Some((service, record)) = connection.service else { continue };
-            let Some(forwarding) = run.forwarders.get(&record.id) else { continue };
-            let is_clean = record.outcome == TcpOutcome::Complete
-                && forwarding.outcome().is_some_and(|outcome| outcome.failure.is_none());
-            let what = if forwarding.outcome().is_some() && forwarding.budget.growth_bytes() > 0 {
-                "still holds buffers"
-            } else if run.verdicts.is_violation(!is_clean, excuse(run, &connection, service)) {
-                "was not resumed"
-            } else {
-                continue;
-            };
-            let violation = self.violation(run, format!("TCP connection {} {what}", record.id));
-            return Err(violation.seen(format_args!("{connection:?}, {:?}", forwarding.reports)));
-        }
-        Ok(())
+    for connection in connections::all(run) {
+        let Some((service, record)) = connection.service else { continue };
+        let Some(forwarding) = run.forwarders.get(&record.id) else { continue };
+        let is_clean = record.outcome == TcpOutcome::Complete
+            && forwarding.outcome().is_some_and(|outcome| outcome.failure.is_none());
+        let what = if forwarding.outcome().is_some() && forwarding.budget.growth_bytes() > 0 {
+            "still holds buffers"
+        } else if run.verdicts.is_violation(!is_clean, excuse(run, &connection, service)) {
+            "was not resumed"
+        } else {
+            continue;
+        };
+        let violation = Violation::new(run, format!("TCP connection {} {what}", record.id));
+        return Err(violation.seen(format_args!("{connection:?}, {:?}", forwarding.reports)));
     }
+    Ok(())
 }
 
 /// Returns why resumption may fail to save a connection to `service`.

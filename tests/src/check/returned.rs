@@ -2,55 +2,38 @@
 //! remaining nodes.
 
 use super::routes::Destination;
-use super::{Excuse, Invariant, InvariantChecker, Violation, disruptions};
+use super::{Excuse, Violation, disruptions};
 use crate::case::{Member, Role};
 use crate::run::{Instance, Phase, Run, Tunnel};
 use core::time::Duration;
 use pico_core::Instant;
 
 /// Checks the tunnels that agents have opened after each exit of a node, and those at rest.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 14,
-            name: "returned",
-            description: "after a node dies, its agents reconnect within 30 s and no node gets more \
-                       than twice its share of them; in an idle cluster, each agent has all its \
-                       tunnels",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase != Phase::Idle {
+        return Ok(());
+    }
+    for node in run.instances.of(Role::Node) {
+        let Some(died) = node.ended.filter(|at| *at + RECONNECT_DEADLINE < run.world.now()) else {
+            continue;
+        };
+        check_reconnections(run, node, died).map_err(|why| Violation::new(run, why).at(died))?;
+    }
+    // A load balancer may route all of an agent's connection attempts to the same node.
+    if run.case.shape.balancer {
+        return Ok(());
+    }
+    let now = run.world.now();
+    let nodes = run.instances.alive().filter(|it| run.case.shape.takes_agents(it.member));
+    let wanted = run.case.shape.tunnels.min(nodes.count());
+    for agent in run.instances.of(Role::Agent).filter(|agent| agent.is_alive()) {
+        let count = run.open_tunnels(agent, now).count();
+        if run.verdicts.is_violation(count < wanted, refusal(run, agent, now)) {
+            let detail = format!("{} has {count} of {wanted} tunnels", agent.name);
+            return Err(Violation::new(run, detail).by(agent.machines[0]));
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle {
-            return Ok(());
-        }
-        for node in run.instances.of(Role::Node) {
-            let Some(died) = node.ended.filter(|at| *at + RECONNECT_DEADLINE < run.world.now())
-            else {
-                continue;
-            };
-            check_reconnections(run, node, died)
-                .map_err(|why| self.violation(run, why).at(died))?;
-        }
-        // A load balancer may route all of an agent's connection attempts to the same node.
-        if run.case.shape.balancer {
-            return Ok(());
-        }
-        let now = run.world.now();
-        let nodes = run.instances.alive().filter(|it| run.case.shape.takes_agents(it.member));
-        let wanted = run.case.shape.tunnels.min(nodes.count());
-        for agent in run.instances.of(Role::Agent).filter(|agent| agent.is_alive()) {
-            let count = run.open_tunnels(agent, now).count();
-            if run.verdicts.is_violation(count < wanted, refusal(run, agent, now)) {
-                let detail = format!("{} has {count} of {wanted} tunnels", agent.name);
-                return Err(self.violation(run, detail).by(agent.machines[0]));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Checks where and when the agents have reconnected that had tunnels only to a node that died.

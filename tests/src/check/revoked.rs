@@ -1,7 +1,7 @@
 //! Invariant 23: confirmed changes of the revocations last.
 
 use super::replicated::newest;
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::kernel::{MachineId, START_UNIX_SECS};
@@ -23,17 +23,8 @@ pub(super) struct Checker {
     read: usize,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 23,
-            name: "revoked",
-            description: "a confirmed revocation is enforced until it is removed, and a confirmed \
-                          removal is final, across crashes too if the change was stored",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let since = core::mem::replace(&mut self.checked, run.world.now());
         let log_events = &run.world.log_events()[self.read..];
         self.read += log_events.len();
@@ -42,7 +33,7 @@ impl InvariantChecker for Checker {
             first.and_then(|()| check_node(run, &change, log_events)).map_err(|why| {
                 let Query { method, path, .. } = change.query;
                 let detail = format!("{} confirmed {method} {path}, but {why}", change.node.name);
-                self.violation(run, detail).seen(format_args!("{:?}", change.query))
+                Violation::new(run, detail).seen(format_args!("{:?}", change.query))
             })?;
         }
         Ok(())

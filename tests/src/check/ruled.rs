@@ -1,7 +1,7 @@
 //! Invariant 25: the endpoint rules decide which requests reach a service.
 
 use super::path::Path;
-use super::{Invariant, InvariantChecker, Violation, connections, disruptions};
+use super::{Violation, connections, disruptions};
 use crate::case::Role;
 use crate::rules::{Denial, Visit};
 use crate::run::{Phase, Run};
@@ -10,38 +10,23 @@ use pico_core::Instant;
 use std::collections::BTreeMap;
 
 /// Compares the result of each request and TCP connection with the rules that were in force.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 25,
-            name: "ruled",
-            description: "no request or TCP connection that the rules in force deny reaches a \
-                          service, and no rule refuses one that they allow",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    let shape = &run.case.shape;
+    if run.phase != Phase::Idle || !(shape.has_rules() || shape.tcp) {
+        return Ok(());
+    }
+    check_private(run).map_err(|detail| Violation::new(run, detail))?;
+    let arrivals = arrivals(run);
+    for visit in run.visits() {
+        run.verdicts.judge();
+        if let Err(detail) = judge(run, &visit, arrivals.get(&visit.id).copied()) {
+            let rules = run.rules_in_force(&visit, visit.decided);
+            let violation = Violation::new(run, detail).seen(format_args!("{visit:?}, {rules:?}"));
+            let request = Some(visit.id).filter(|_| !shape.tcp);
+            return Err(Violation { request, ..violation.at(visit.decided) });
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let shape = &run.case.shape;
-        if run.phase != Phase::Idle || !(shape.has_rules() || shape.tcp) {
-            return Ok(());
-        }
-        check_private(run).map_err(|detail| self.violation(run, detail))?;
-        let arrivals = arrivals(run);
-        for visit in run.visits() {
-            run.verdicts.judge();
-            if let Err(detail) = judge(run, &visit, arrivals.get(&visit.id).copied()) {
-                let rules = run.rules_in_force(&visit, visit.decided);
-                let violation =
-                    self.violation(run, detail).seen(format_args!("{visit:?}, {rules:?}"));
-                let request = Some(visit.id).filter(|_| !shape.tcp);
-                return Err(Violation { request, ..violation.at(visit.decided) });
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Checks that a private agent serves only its user, and that its endpoint's other agents serve

@@ -1,41 +1,25 @@
 //! Invariant 49: a node does not exit by itself.
 
+use super::Violation;
 use super::disruptions::{RECOVERY_MAX, TRANSIT, earlier};
-use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Role;
 use crate::run::{Exit, Instance, Run};
 
 /// Checks why each node has exited.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 49,
-            name: "running",
-            description: "a node exits only when it is stopped, or when a namesake has displaced it",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    run.verdicts.judge();
+    for node in run.instances.of(Role::Node).filter(|it| it.exit == Some(Exit::Unrequested)) {
+        // Of two namesakes, one must keep running.
+        let has_exited_too = |other: &Instance| {
+            other.exit == node.exit
+                && other.ended.zip(node.ended).is_some_and(|(a, b)| a.max(b) <= a.min(b) + TRANSIT)
+        };
+        if namesakes(run, node).all(has_exited_too) {
+            let detail = format!("{} exited by itself", node.name);
+            return Err(Violation::new(run, detail).by(node.machines[0]));
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        run.verdicts.judge();
-        for node in run.instances.of(Role::Node).filter(|it| it.exit == Some(Exit::Unrequested)) {
-            // Of two namesakes, one must keep running.
-            let has_exited_too = |other: &Instance| {
-                other.exit == node.exit
-                    && other
-                        .ended
-                        .zip(node.ended)
-                        .is_some_and(|(a, b)| a.max(b) <= a.min(b) + TRANSIT)
-            };
-            if namesakes(run, node).all(has_exited_too) {
-                let detail = format!("{} exited by itself", node.name);
-                return Err(self.violation(run, detail).by(node.machines[0]));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Iterates over the processes on other hosts that had a node's name shortly before now, or before

@@ -1,42 +1,29 @@
 //! Invariant 29: an open TCP connection survives an outage between agents and nodes.
 
-use super::{Invariant, InvariantChecker, Violation, connections};
+use super::{Violation, connections};
 use crate::case::{Case, Chance, Fault, Span};
 use crate::run::{Phase, Run};
 use core::time::Duration;
 use pico_core::Instant;
 
 /// Checks the TCP connections in runs whose only fault is such an outage.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 29,
-            name: "survived",
-            description: "an open TCP connection survives an outage of 90 s between agents and nodes",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    let Some((start, lasts)) = outage(&run.case).filter(|_| run.phase == Phase::Idle) else {
+        return Ok(());
+    };
+    for connection in connections::all(run) {
+        let record = connection.client;
+        if !(record.is_established && record.decided < start && start < connection.path.ended) {
+            continue;
+        }
+        // TCP's backoff can double the silence.
+        let excuse = connection.own_excuse(run).or(connections::token_expiry(run, lasts * 2));
+        if run.verdicts.is_violation(connection.has_failed(run), excuse) {
+            let detail = format!("TCP connection {} did not survive the outage", record.id);
+            return Err(Violation::new(run, detail).seen(format_args!("{connection:?}")));
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let Some((start, lasts)) = outage(&run.case).filter(|_| run.phase == Phase::Idle) else {
-            return Ok(());
-        };
-        for connection in connections::all(run) {
-            let record = connection.client;
-            if !(record.is_established && record.decided < start && start < connection.path.ended) {
-                continue;
-            }
-            // TCP's backoff can double the silence.
-            let excuse = connection.own_excuse(run).or(connections::token_expiry(run, lasts * 2));
-            if run.verdicts.is_violation(connection.has_failed(run), excuse) {
-                let detail = format!("TCP connection {} did not survive the outage", record.id);
-                return Err(self.violation(run, detail).seen(format_args!("{connection:?}")));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Returns the start and the duration of the outage, if it is the only fault.

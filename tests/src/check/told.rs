@@ -1,6 +1,6 @@
 //! Invariant 15: status API queries get a timely and truthful response.
 
-use super::{Cursor, Excuse, Invariant, InvariantChecker, Violation, cluster_queries, disruptions};
+use super::{Cursor, Excuse, Violation, cluster_queries, disruptions};
 use crate::actors::{Answer, Operator, Query};
 use crate::case::{Member, Role};
 use crate::kernel::MachineId;
@@ -16,18 +16,8 @@ pub(super) struct Checker {
     open: Vec<usize>,
 }
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 15,
-            name: "told",
-            description: "a status API query about any node gets a complete response or one clean \
-                       error within the API's timeouts, and a complete response once all faults \
-                       have healed; a cluster-wide query names exactly the missing nodes",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         for instance in run.instances.of(Role::Operator) {
             let machine = instance.machines[0];
             let all = run.world.host::<Operator>(machine).queries();
@@ -39,7 +29,7 @@ impl InvariantChecker for Checker {
                 if query.ended.is_none() {
                     self.open.push(at);
                 } else if let Err(detail) = check_query(run, machine, query) {
-                    let violation = self.violation(run, detail);
+                    let violation = Violation::new(run, detail);
                     let violation = violation.seen(format_args!("{query:?}"));
                     let ended = query.ended.unwrap_or(query.began);
                     return Err(violation.at(ended).by(machine));
@@ -47,9 +37,10 @@ impl InvariantChecker for Checker {
             }
         }
         if run.phase == Phase::Idle && !self.open.is_empty() {
-            return Err(
-                self.violation(run, format!("{} status queries never finished", self.open.len()))
-            );
+            return Err(Violation::new(
+                run,
+                format!("{} status queries never finished", self.open.len()),
+            ));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Invariant 3: every node's view of the cluster converges after the faults end.
 
 use super::gossipers::{self, Gossiper, RoundRobin};
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::case::Case;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
@@ -26,17 +26,8 @@ pub(super) struct Checker {
 /// The node whose view is wrong, and a description of the difference.
 type Wrong = (MachineId, String);
 
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 3,
-            name: "truth",
-            description: "after the faults heal, every live node has the correct membership and \
-                       routes, however long a partition lasted",
-        }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+impl Checker {
+    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let Some(since) = gossipers::stable_since(run) else { return Ok(()) };
         let all: Vec<Gossiper<'_>> = gossipers::all(run).into_iter().filter(|one| one.up).collect();
         let now = run.world.now();
@@ -64,7 +55,7 @@ impl InvariantChecker for Checker {
             })
         });
         match wrong {
-            Some((machine, detail)) => Err(self.violation(run, detail).by(machine)),
+            Some((machine, detail)) => Err(Violation::new(run, detail).by(machine)),
             None => Ok(()),
         }
     }

@@ -1,6 +1,6 @@
 //! Invariant 33: resumption is never worse than no resumption on a path that is only slow.
 
-use super::{Invariant, InvariantChecker, Violation, connections};
+use super::{Violation, connections};
 use crate::case::{Case, Chance, Fault, Link, Span};
 use crate::run::{Phase, Run};
 use core::time::Duration;
@@ -8,53 +8,39 @@ use pico_core::Reason;
 use pico_core::internal::forward::{Failure, Report};
 
 /// Checks the forwarders' reports in runs whose only fault is a long round trip.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 33,
-            name: "unharmed",
-            description: "resumption neither ends nor freezes a connection that works without it, \
-                          at round trips of up to 10 s",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    let Some(round_trip) = round_trip(&run.case).filter(|_| run.phase == Phase::Idle) else {
+        return Ok(());
+    };
+    // A needless move costs the dial, TLS, the opening handshake and the first record.
+    let pause_max = round_trip * 4 + Duration::from_secs(2);
+    for connection in connections::all(run) {
+        let id = connection.client.id;
+        let Some(forwarding) = run.forwarders.get(&id) else { continue };
+        if !connection.client.is_established
+            || !run.verdicts.judge_unless(connection.own_excuse(run))
+        {
+            continue;
         }
-    }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let Some(round_trip) = round_trip(&run.case).filter(|_| run.phase == Phase::Idle) else {
-            return Ok(());
+        let reports = &forwarding.reports;
+        let failure = forwarding.outcome().and_then(|it| it.failure.as_ref());
+        let is_lost =
+            matches!(failure, Some(Failure::NotResumed(_) | Failure::Reset(Reason::NotFound)))
+                || matches!(reports.last(), Some(Report::Suspended(..)));
+        let what = if is_lost {
+            "ended"
+        } else if reports
+            .iter()
+            .any(|it| matches!(it, Report::Resumed(_, pause) if *pause > pause_max))
+        {
+            "froze"
+        } else {
+            continue;
         };
-        // A needless move costs the dial, TLS, the opening handshake and the first record.
-        let pause_max = round_trip * 4 + Duration::from_secs(2);
-        for connection in connections::all(run) {
-            let id = connection.client.id;
-            let Some(forwarding) = run.forwarders.get(&id) else { continue };
-            if !connection.client.is_established
-                || !run.verdicts.judge_unless(connection.own_excuse(run))
-            {
-                continue;
-            }
-            let reports = &forwarding.reports;
-            let failure = forwarding.outcome().and_then(|it| it.failure.as_ref());
-            let is_lost =
-                matches!(failure, Some(Failure::NotResumed(_) | Failure::Reset(Reason::NotFound)))
-                    || matches!(reports.last(), Some(Report::Suspended(..)));
-            let what = if is_lost {
-                "ended"
-            } else if reports
-                .iter()
-                .any(|it| matches!(it, Report::Resumed(_, pause) if *pause > pause_max))
-            {
-                "froze"
-            } else {
-                continue;
-            };
-            let detail = format!("TCP connection {id} {what} at a round trip of {round_trip:?}");
-            return Err(self.violation(run, detail).seen(format_args!("{reports:?}")));
-        }
-        Ok(())
+        let detail = format!("TCP connection {id} {what} at a round trip of {round_trip:?}");
+        return Err(Violation::new(run, detail).seen(format_args!("{reports:?}")));
     }
+    Ok(())
 }
 
 /// Returns the longest round trip, if nothing else can delay or end a connection. Large transfers

@@ -2,7 +2,7 @@
 //!
 //! An invariant that is never judged passes every run, so these counts show what a swarm has tested.
 
-use super::{Excuse, KnownFailure};
+use super::{Excuse, Invariant, KnownFailure};
 use core::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -75,7 +75,7 @@ impl VerdictReport {
 #[derive(Debug, Default)]
 pub struct VerdictCounter {
     /// The invariant whose checker is running.
-    invariant: u8,
+    invariant: Invariant,
     report: RefCell<VerdictReport>,
 }
 
@@ -86,8 +86,12 @@ impl VerdictCounter {
     }
 
     /// Attributes the following verdicts to an invariant.
-    pub(crate) const fn select(&mut self, invariant: u8) {
+    pub(crate) const fn select(&mut self, invariant: Invariant) {
         self.invariant = invariant;
+    }
+
+    pub(super) const fn selected(&self) -> Invariant {
+        self.invariant
     }
 
     /// Counts a check that nothing can excuse.
@@ -97,7 +101,7 @@ impl VerdictCounter {
 
     /// Counts a check as judged or excused. Returns whether the check must pass.
     pub(super) fn judge_unless(&self, excuse: Option<Excuse>) -> bool {
-        self.report.borrow_mut().invariants.entry(self.invariant).or_default().count(excuse);
+        self.report.borrow_mut().invariants.entry(self.invariant.number).or_default().count(excuse);
         excuse.is_none()
     }
 

@@ -4,7 +4,7 @@ use super::disruptions::earlier;
 use super::path::Failure;
 use super::protection::empty_node_excuse;
 use super::visits::{self, FinishedVisit};
-use super::{Excuse, Invariant, InvariantChecker, Violation};
+use super::{Excuse, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
 use crate::sites::{Decision, HostName, PolicyVersion, Site, VisitKind};
@@ -12,65 +12,49 @@ use crate::sometimes;
 use core::time::Duration;
 
 /// Checks that each visit of a published site is served or refused, and the responses to changes.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 35,
-            name: "visited",
-            description: "a visit that the rules admit is served to its end, whatever else the \
-                          operator and the users change",
-        }
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if let Some((_, query)) = &run.administration.wrong_response {
+        let Query { method, path, to, answer, body, .. } = query;
+        let detail = format!("{method} {path} at node-{to} failed: {answer:?} {body}");
+        return Err(Violation::new(run, detail));
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if let Some((_, query)) = &run.administration.wrong_response {
-            let Query { method, path, to, answer, body, .. } = query;
-            let detail = format!("{method} {path} at node-{to} failed: {answer:?} {body}");
-            return Err(self.violation(run, detail));
+    for visit in visits::at_rest(run) {
+        let record = visit.record;
+        if record.is_corrupt {
+            return Err(visit.violation(run, "received wrong bytes"));
         }
-        for visit in visits::at_rest(run) {
-            let record = visit.record;
-            if record.is_corrupt {
-                return Err(visit.violation(self, run, "received wrong bytes"));
-            }
-            let policy =
-                &run.administration.in_force(record.visit.node, record.began, record.began)[0]
-                    .policy;
-            let Some(site) = policy
-                .site(record.visit.host)
-                .filter(|site| policy.is_published(*site) && !site.belongs_to_operator())
-            else {
-                continue;
+        let policy =
+            &run.administration.in_force(record.visit.node, record.began, record.began)[0].policy;
+        let Some(site) = policy
+            .site(record.visit.host)
+            .filter(|site| policy.is_published(*site) && !site.belongs_to_operator())
+        else {
+            continue;
+        };
+        let versions = run.administration.in_force(record.visit.node, record.began, visit.ended);
+        let is_admitted = versions
+            .iter()
+            .all(|version| version.policy.decide(Some(site), &record.visit).is_admitted())
+            && !versions.windows(2).any(|pair| {
+                pair[1].policy.requires_more_than(&pair[0].policy, site, &record.visit)
+            });
+        let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
+        let excuse = excuse(run, &visit, site, is_admitted, has_failed);
+        run.verdicts.count_visit(has_failed, excuse, run.is_before_heal(record.began));
+        if run.verdicts.is_violation(has_failed, excuse) {
+            let what = match record.status {
+                Some(status @ 300..) => format!("got the status {status}"),
+                _ if record.answered.is_some() => "was cut".into(),
+                _ => "got no response".into(),
             };
-            let versions =
-                run.administration.in_force(record.visit.node, record.began, visit.ended);
-            let is_admitted = versions
-                .iter()
-                .all(|version| version.policy.decide(Some(site), &record.visit).is_admitted())
-                && !versions.windows(2).any(|pair| {
-                    pair[1].policy.requires_more_than(&pair[0].policy, site, &record.visit)
-                });
-            let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
-            let excuse = excuse(run, &visit, site, is_admitted, has_failed);
-            run.verdicts.count_visit(has_failed, excuse, run.is_before_heal(record.began));
-            if run.verdicts.is_violation(has_failed, excuse) {
-                let what = match record.status {
-                    Some(status @ 300..) => format!("got the status {status}"),
-                    _ if record.answered.is_some() => "was cut".into(),
-                    _ => "got no response".into(),
-                };
-                let what = format!("{what}\n  {}", visit.path(run, site).describe(run));
-                return Err(visit.violation(self, run, &what));
-            }
-            if record.is_complete {
-                note_coverage(run, &visit, site);
-            }
+            let what = format!("{what}\n  {}", visit.path(run, site).describe(run));
+            return Err(visit.violation(run, &what));
         }
-        Ok(())
+        if record.is_complete {
+            note_coverage(run, &visit, site);
+        }
     }
+    Ok(())
 }
 
 /// Returns whether a visitor has got a refusal, as far as the protocol has one.

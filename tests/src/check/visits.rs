@@ -1,8 +1,8 @@
 //! The visits of the users' sites, with what the model requires of each.
 
+use super::Violation;
 use super::path::Path;
 use super::routes::Destination;
-use super::{InvariantChecker, Violation};
 use crate::actors::{SiteArrival, VisitRecord};
 use crate::case::{Member, Role};
 use crate::run::{Phase, Run};
@@ -64,12 +64,7 @@ impl FinishedVisit<'_> {
     }
 
     /// Reports the visit as a violation of a checker's invariant.
-    pub(super) fn violation(
-        &self,
-        checker: &impl InvariantChecker,
-        run: &Run,
-        what: &str,
-    ) -> Violation {
+    pub(super) fn violation(&self, run: &Run, what: &str) -> Violation {
         let VisitRecord { visit, began, .. } = self.record;
         let seconds = began.since(Instant::ZERO).as_secs_f64();
         let mut detail = format!(
@@ -88,8 +83,7 @@ impl FinishedVisit<'_> {
                 .expect("writing to a String cannot fail");
         }
         let policies = run.administration.in_force(visit.node, *began, self.ended);
-        checker
-            .violation(run, detail)
+        Violation::new(run, detail)
             .by(run.visitor_of(visit.client))
             .at(self.ended)
             .seen(format_args!("{self:?}, {policies:?}"))

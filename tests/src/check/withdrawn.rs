@@ -1,53 +1,36 @@
 //! Invariant 37: withdrawn access ends at once (law 3 of `spec/protection.md`). Invariant 35 checks
 //! that no other access ends.
 
+use super::Violation;
 use super::visits;
-use super::{Invariant, InvariantChecker, Violation};
 use crate::run::Run;
 use crate::sites::PolicyVersion;
 
 /// Checks the sessions whose access was withdrawn while they were idle.
-#[derive(Debug, Default)]
-pub(super) struct Checker;
-
-impl InvariantChecker for Checker {
-    fn invariant(&self) -> Invariant {
-        Invariant {
-            number: 37,
-            name: "withdrawn",
-            description: "an open connection carries no more data once its client's access has been \
-                          withdrawn",
+pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    for visit in visits::at_rest(run) {
+        let record = visit.record;
+        let Some((first, opened)) =
+            visit.arrivals.first().zip(record.answered).filter(|_| record.visit.kind.is_session())
+        else {
+            continue;
+        };
+        let resumed = record.resumed.unwrap_or(opened + record.visit.pause);
+        let decide =
+            |version: &PolicyVersion| version.policy.decide(Some(first.site), &record.visit);
+        let withdraws = |version: &&PolicyVersion| {
+            opened < version.requested
+                && version.is_enforced(record.visit.node, resumed)
+                && !decide(version).is_admitted()
+        };
+        let Some(version) = run.administration.versions.iter().find(withdraws) else {
+            continue;
+        };
+        let has_continued = visit.arrivals.iter().any(|arrival| arrival.is_after_pause);
+        if run.verdicts.is_violation(has_continued, None) {
+            let what = format!("stayed open, but the model requires {:?}", decide(version));
+            return Err(visit.violation(run, &what));
         }
     }
-
-    fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        for visit in visits::at_rest(run) {
-            let record = visit.record;
-            let Some((first, opened)) = visit
-                .arrivals
-                .first()
-                .zip(record.answered)
-                .filter(|_| record.visit.kind.is_session())
-            else {
-                continue;
-            };
-            let resumed = record.resumed.unwrap_or(opened + record.visit.pause);
-            let decide =
-                |version: &PolicyVersion| version.policy.decide(Some(first.site), &record.visit);
-            let withdraws = |version: &&PolicyVersion| {
-                opened < version.requested
-                    && version.is_enforced(record.visit.node, resumed)
-                    && !decide(version).is_admitted()
-            };
-            let Some(version) = run.administration.versions.iter().find(withdraws) else {
-                continue;
-            };
-            let has_continued = visit.arrivals.iter().any(|arrival| arrival.is_after_pause);
-            if run.verdicts.is_violation(has_continued, None) {
-                let what = format!("stayed open, but the model requires {:?}", decide(version));
-                return Err(visit.violation(self, run, &what));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }

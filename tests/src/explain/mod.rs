@@ -216,7 +216,7 @@ mod tests {
         let run = Run::play(Case::default(), Trace::recorded());
         let last = run.case.load.ids(true).last().unwrap();
         let violation = Violation {
-            invariant: crate::check::checkers()[5].invariant(),
+            invariant: crate::check::checkers()[5].invariant,
             at: run.world.now(),
             machine: None,
             request: Some(last + 1),

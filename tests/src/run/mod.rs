@@ -53,7 +53,7 @@ pub use tunnels::{Tunnel, Tunnels};
 
 use crate::actors::{Balancer, CLUSTER_PATHS, Client, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
-use crate::check::{self, Disruption, InvariantChecker, VerdictCounter, Violation};
+use crate::check::{self, Checker, Disruption, VerdictCounter, Violation};
 use crate::gossip::Peer;
 use crate::kernel::{MachineId, NEVER, Trace, World};
 use core::cell::OnceCell;
@@ -127,7 +127,7 @@ pub struct Run {
     churned: u64,
     /// The cluster snapshot taken after the load ended.
     cluster_stats: Option<ClusterStats>,
-    checkers: Vec<Box<dyn InvariantChecker>>,
+    checkers: Vec<Checker>,
     violation: Option<Violation>,
 }
 
@@ -454,8 +454,8 @@ impl Run {
         self.disruptions.take();
         let mut checkers = core::mem::take(&mut self.checkers);
         self.violation = checkers.iter_mut().find_map(|checker| {
-            self.verdicts.select(checker.invariant().number);
-            checker.check(self).err()
+            self.verdicts.select(checker.invariant);
+            (checker.check)(self).err()
         });
         self.checkers = checkers;
     }

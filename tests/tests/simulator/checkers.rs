@@ -149,7 +149,7 @@ fn agent_without_a_tunnel_30_seconds_after_a_node_crash_is_a_violation() {
 #[test]
 fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
     let case = "
-        shape: { nodes: 4, agents: 140, endpoints: 1, clients: 1, tunnels: 1, workers: 1 }
+        shape: { nodes: 4, agents: 200, endpoints: 1, clients: 1, tunnels: 1, workers: 1 }
         load: { requests: 0, late: 0 }
         warm-up: 35s
         faults: [{ fault: crash, who: node-0, at: 40s }]";
@@ -162,7 +162,7 @@ fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
 
 #[test]
 fn node_that_exits_by_itself_is_a_violation() {
-    let mut run = Run::new(parse("shape: { nodes: 2 }\nwarm-up: 5s"), Trace::default());
+    let mut run = Run::new(parse("shape: { nodes: 1 }\nwarm-up: 5s"), Trace::default());
     run.warm_up();
     let node = run.instances.of(Role::Node).next().expect("a node").machines[0];
     run.world.send(node, Message::drain());

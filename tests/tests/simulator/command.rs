@@ -127,8 +127,8 @@ fn shrunk_case_violates_the_same_invariant() {
         sim(&["shrink", as_text(&file), "-o", as_text(&small), "--budget", "90", "--json"]);
     assert_eq!(code(&output), 1, "{output:?}");
     let shrunk = &json(&output)[0];
-    // One fault remains: without faults, any error is a violation and a different invariant fails.
-    assert_eq!(shrunk["case"]["faults"].as_array().map(Vec::len), Some(1), "{shrunk}");
+    // The faults are not the cause, so none remains.
+    assert_eq!(shrunk["case"]["faults"].as_array().map(Vec::len), Some(0), "{shrunk}");
     let replayed = sim(&["replay", as_text(&small), "--json"]);
     assert_eq!(code(&replayed), 1);
     let replayed = &json(&replayed)[0];

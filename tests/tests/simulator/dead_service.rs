@@ -32,8 +32,7 @@ fn few_requests_fail_while_one_of_two_services_is_down() {
 #[test]
 fn agent_holds_requests_while_the_only_service_restarts() {
     let unreachable = |retry_for| {
-        let mut case =
-            pico_sim::scenario::find("restarting-service".as_ref()).expect("the scenario exists");
+        let mut case = crate::simulator::kit::template("restarting-service");
         case.shape.retry_for = retry_for;
         let run = crate::simulator::kit::play(case);
         let records = crate::simulator::kit::records(&run).into_iter();

@@ -5,6 +5,12 @@ use pico_sim::case::{Case, Role};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 
+/// Returns a built-in scenario for a test to modify, without the expectations of its own results.
+pub(crate) fn template(name: &str) -> Case {
+    let case = pico_sim::scenario::find(name.as_ref()).expect("the scenario exists");
+    Case { expect: Case::default().expect, ..case }
+}
+
 /// Runs a case and asserts that no invariant is violated.
 pub(crate) fn play(case: Case) -> Run {
     let run = Run::play(case, Trace::recorded());

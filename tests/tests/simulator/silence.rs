@@ -1,20 +1,18 @@
 //! Silent agents, nodes and links in a cluster.
 
-use crate::simulator::kit::{complete, records};
+use crate::simulator::kit::{complete, records, template};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::Event;
 use pico_sim::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
-use pico_sim::scenario;
-use std::path::Path;
 
 const AVOIDED: u8 = 43;
 const FAULT_AT: Span = Span::secs(19);
 
 fn silent_agent() -> Case {
-    scenario::find(Path::new("silent-agent")).expect("the scenario exists")
+    template("silent-agent")
 }
 
 fn live(case: Case) -> Run {

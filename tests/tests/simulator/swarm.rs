@@ -103,9 +103,10 @@ fn points_have_unique_names() {
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;
-/// Seeds that run first. When they were selected, the first 21 reached every coverage point, and the
+/// Seeds that run first. When they were selected, the first 22 reached every coverage point, and the
 /// rest reached nearly all again. The other seeds follow if any points are still missing.
-const RARE: [u64; 39] = [
-    21, 131, 450, 151, 1, 33, 442, 335, 25, 12, 16, 437, 7, 77, 341, 270, 479, 61, 256, 326, 14, 5,
-    37, 340, 10, 264, 462, 241, 124, 32, 22, 24, 271, 262, 6, 11, 86, 477, 119,
+const RARE: [u64; 45] = [
+    168, 326, 7, 38, 365, 341, 60, 61, 440, 289, 111, 270, 479, 345, 437, 34, 120, 151, 81, 131,
+    310, 271, 14, 477, 432, 402, 202, 119, 357, 77, 10, 241, 211, 124, 225, 16, 91, 186, 21, 66,
+    450, 249, 460, 53, 62,
 ];

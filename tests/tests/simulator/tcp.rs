@@ -70,7 +70,7 @@ fn forwarded_connections_survive_restarts_crashes_and_sleep() {
 #[test]
 fn long_round_trips_do_not_freeze_forwarded_connections() {
     for (side, latency) in [("agents", 3), ("agents", 5), ("clients", 2), ("clients", 5)] {
-        let mut case = scenario::find(Path::new("tcp-latency")).expect("a scenario");
+        let mut case = crate::simulator::kit::template("tcp-latency");
         let [Fault::Weather { from, link, .. }] = &mut case.faults[..] else { panic!() };
         (*from, link.latency) = (side.into(), Span::secs(latency));
         let run = Run::play(case, Trace::default());

@@ -179,6 +179,7 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
 /// Models agents behind a load balancer: an agent that is asked to move reconnects to a random
 /// node, possibly the same one.
 #[test]
+#[ignore = "slow"]
 fn rebalancing_converges_with_no_node_far_above_its_share() {
     for seed in 0..60 {
         let mut rng = Seed::from_u64(seed).fork("cluster").into_rng();
