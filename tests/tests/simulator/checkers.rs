@@ -162,7 +162,8 @@ fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
 
 #[test]
 fn node_that_exits_by_itself_is_a_violation() {
-    let mut run = Run::new(parse("shape: { nodes: 1 }\nwarm-up: 5s"), Trace::default());
+    let case = parse("shape: { nodes: 1 }\nload: { requests: 0, late: 0 }\nwarm-up: 5s");
+    let mut run = Run::new(case, Trace::default());
     run.warm_up();
     let node = run.instances.of(Role::Node).next().expect("a node").machines[0];
     run.world.send(node, Message::drain());
