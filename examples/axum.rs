@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     });
 
-    let listener = client.listen("shop").await?;
+    let listener = client.endpoint("shop").public().listen().await?;
     let app = Router::new().route("/", get(greet));
     axum::serve(listener, app.into_make_service_with_connect_info::<PeerAddr>())
         .with_graceful_shutdown(async move {

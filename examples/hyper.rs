@@ -15,7 +15,7 @@ use std::convert::Infallible;
 #[tokio::main]
 async fn main() -> Result<(), pico::Error> {
     let client = pico::Client::builder().server("http://localhost:8002").build()?;
-    let mut listener = client.listen("shop").await?;
+    let mut listener = client.endpoint("shop").public().listen().await?;
     tokio::spawn(async move {
         _ = tokio::signal::ctrl_c().await;
         client.shutdown().await;

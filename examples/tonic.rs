@@ -6,7 +6,7 @@
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = pico::Client::builder().server("http://localhost:8002").build()?;
-    let listener = client.listen("api").await?;
+    let listener = client.endpoint("api").public().listen().await?;
     let (_reporter, health) = tonic_health::server::health_reporter();
     tonic::transport::Server::builder()
         .add_service(health)

@@ -104,22 +104,30 @@ func (c *Client) configure(config Config) error {
 // if Config.TokenFunc fails. It retries other failures until ctx is done, or for 10 seconds if ctx
 // has no deadline. The error then matches both the cause and the context's error. The listener
 // outlives ctx.
+//
+// On a server at security level 3, the endpoint is closed unless a rule admits clients.
 func (c *Client) Listen(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "")
+	return c.listen(ctx, endpoint, "", false)
+}
+
+// ListenPublic is like Listen, but declares that anyone may use the endpoint. The declaration lifts
+// only the default refusal of security level 3. The server's rules and tokens still apply.
+func (c *Client) ListenPublic(ctx context.Context, endpoint string) (*Listener, error) {
+	return c.listen(ctx, endpoint, "", true)
 }
 
 // ListenTCP is like Listen, but registers a TCP endpoint.
 func (c *Client) ListenTCP(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "/tcp")
+	return c.listen(ctx, endpoint, "/tcp", false)
 }
 
 // ListenPrivateTCP is like ListenTCP, but admits only clients that have a token of the same user.
 // It fails with [ErrConfig] if the server does not require tokens from agents.
 func (c *Client) ListenPrivateTCP(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "/tcp/private")
+	return c.listen(ctx, endpoint, "/tcp/private", false)
 }
 
-func (c *Client) listen(ctx context.Context, endpoint, suffix string) (*Listener, error) {
+func (c *Client) listen(ctx context.Context, endpoint, suffix string, public bool) (*Listener, error) {
 	l := &Listener{
 		endpoint: endpoint, tcp: suffix != "",
 		queue: make(chan *tunnel.Stream, backlog), closed: make(chan struct{}),
@@ -136,6 +144,7 @@ func (c *Client) listen(ctx context.Context, endpoint, suffix string) (*Listener
 		config.Hello.Streams = c.streams
 	}
 	l.pool = newPool(c, endpoint, "/pico/v1/listener/"+endpoint+suffix, config)
+	l.pool.public = public
 	ctx, cancel := c.limit(ctx)
 	defer cancel()
 	err := l.pool.connectFirst(ctx)

@@ -33,6 +33,7 @@ type member struct {
 type pool struct {
 	client  *Client
 	path    string
+	public  bool
 	config  tunnel.Config
 	log     *slog.Logger
 	changed chan struct{}
@@ -86,6 +87,9 @@ func (p *pool) connectFirst(ctx context.Context) error {
 func (p *pool) connect(ctx context.Context, request dialRequest) *failure {
 	request.path, request.protocol, request.repeatable = p.path, "pico.rpc.v1", true
 	request.header = http.Header{"X-Pico-Agent": {p.client.instance}}
+	if p.public {
+		request.header.Set("X-Pico-Audience", "public")
+	}
 	result, f := p.client.upstream.dial(ctx, request)
 	if f != nil {
 		return f

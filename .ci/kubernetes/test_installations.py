@@ -125,8 +125,8 @@ class PublicServer(unittest.TestCase):
         run(*bob.pico, "port", "add", "bob-app")
         port = re.findall(r"\b2\d{4}\b", run(*bob.pico, "port", "list"))[0]
         run(*bob.pico, "rule", "set", "bob-app", "--access", "public")
-        for kind, endpoint in [("tcp", "bob-app"), ("http", "bob-site")]:
-            self.addCleanup(start("bob", *bob.pico, "agent", kind, endpoint, APP).terminate)
+        for listener in [("tcp", "bob-app", APP), ("http", "bob-site", APP, "--public")]:
+            self.addCleanup(start("bob", *bob.pico, "agent", *listener).terminate)
         site = "https://bob-site.example.com/"
         for url in (f"http://example.com:{port}/", "http://example.com:25/", site):
             visitor.wait_for(url)
@@ -196,7 +196,7 @@ class OtherServers(unittest.TestCase):
             "the Ingress", lambda: visitor.get("https://example.com/pico/v1/api/tenants")[0] == 401
         )
         carol = User(old[0], "carol")
-        self.addCleanup(start("carol", *carol.pico, "agent", "http", "carol-site", APP).terminate)
+        self.addCleanup(start("carol", *carol.pico, "agent", "http", "carol-site", APP, "--public").terminate)
         url = "https://carol-site.example.com/"
         visitor.wait_for(url)
         self.assertEqual(

@@ -41,8 +41,8 @@ pub mod agent {
 /// The JSON responses of cluster-wide queries.
 pub mod api {
     pub use crate::cluster::api::{
-        Envelope, Error, Identity, MissingNode, MissingReason, Text, history, management, problems,
-        traffic,
+        Envelope, Error, Identity, MissingNode, MissingReason, Text, access, history, management,
+        problems, traffic,
     };
 }
 
@@ -142,6 +142,7 @@ pub mod rules {
         AccessMode, AgentKey, Effect, InvalidRule, KEYS, Key, RuleKeys,
     };
     pub use crate::access::endpoints::networks::NetworkSet;
+    pub use crate::access::endpoints::protected_paths::ProtectedPaths;
     pub use crate::access::endpoints::rule::Inheritance;
     pub use crate::access::endpoints::sanitize::{clean, clean_user};
     pub use crate::access::endpoints::values::{check_literal_path, parse_bool, parse_network};

@@ -61,6 +61,12 @@ impl EndpointBuilder {
         self.set("service.access.private", true)
     }
 
+    /// Declares that anyone may use this HTTP endpoint. A server at security level 3 keeps an
+    /// endpoint closed unless it is public or protected. The server's rules still apply.
+    pub fn public(self) -> Self {
+        self.set("service.access.public", true)
+    }
+
     /// Sets any `service.*` key of `pico agent`, or `connect.tunnels`, `connect.limit.streams` or
     /// `grace-period`. Repeat the call to add items to a list.
     pub fn set(mut self, key: &str, value: impl Display) -> Self {

@@ -8,7 +8,7 @@
 //!     .server("https://pico.example.com")
 //!     .token_file("/run/secrets/pico")
 //!     .build()?;
-//! let listener = client.listen("shop").await?; // returns once the endpoint is online
+//! let listener = client.endpoint("shop").public().listen().await?; // returns once online
 //! axum::serve(listener, app).await?;
 //! # Ok(()) }
 //! ```

@@ -14,9 +14,6 @@ pub(crate) fn disable_shared_caching(head: &mut ResponseHead) {
     if fields.get("cache-control").is_none() {
         return fields.push(b"Cache-Control", PRIVATE);
     }
-    if fields.single_value("cache-control") == Some(b"no-store") {
-        return;
-    }
     let directives = fields.all("cache-control").flat_map(elements);
     let kept = directives.filter(|directive| !addresses_shared_caches(directive));
     // Some caches read only one header, and a stray quote would hide a later directive.

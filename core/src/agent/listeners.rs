@@ -16,6 +16,7 @@ use crate::interface::host::Fault;
 use crate::interface::log_event::LogEvent;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::Defect;
+use crate::protocols::protection::Declaration;
 use crate::routing::EndpointId;
 use core::iter;
 
@@ -93,6 +94,10 @@ pub(super) struct Listener {
     pub(super) public_url: Option<String>,
     /// The access rule that the agent enforces for the service, if any.
     pub(super) access_rule: Option<Box<Rule>>,
+    /// What the listener declares in its handshakes.
+    pub(super) declaration: Option<Declaration>,
+    /// Whether the listener serves the calls that no node has checked.
+    pub(super) is_declared: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
@@ -136,15 +141,21 @@ impl Listeners {
     }
 
     /// Applies new options to a listener, except for its routes. Returns `false`, and changes
-    /// nothing, if they need a new listener.
-    pub(super) fn update(&mut self, key: ListenerKey, options: &ListenerOptions) -> bool {
+    /// nothing, if they need a new listener. Only a new tunnel can carry a new declaration.
+    pub(super) fn update(
+        &mut self,
+        key: ListenerKey,
+        options: &ListenerOptions,
+        node_needs_declaration: bool,
+    ) -> bool {
         let old = self.all.at_mut(key);
         let Some(backend) = old.backend.with_options(&options.backend(), options.service_name())
         else {
             return false;
         };
         let new = Listener::new(backend, options.clone());
-        let is_compatible = old.can_update_to(&new);
+        let is_compatible = old.can_update_to(&new)
+            && (!node_needs_declaration || old.declaration == new.declaration);
         if is_compatible {
             let public_url = old.public_url.take();
             let routes = core::mem::take(&mut old.routes);
@@ -195,6 +206,7 @@ impl Listeners {
         let is_same_service = listener.backend.name == successor.service_name();
         if is_same_service {
             listener.access_rule = successor.rule.clone().map(Box::new);
+            listener.is_declared = successor.is_declared();
             let is_private = |tcp: Option<TcpOptions>| tcp.is_some_and(|tcp| tcp.private);
             listener.withdrawn = is_private(successor.tcp) && !is_private(listener.tcp);
         }
@@ -327,6 +339,8 @@ impl Listeners {
 
 impl Listener {
     fn new(backend: Backend, options: ListenerOptions) -> Self {
+        let declaration = options.declaration();
+        let is_declared = options.is_declared();
         let ListenerOptions { endpoint, rule, tcp, .. } = options;
         Self {
             endpoint,
@@ -334,6 +348,8 @@ impl Listener {
             routes: PathRoutes::default(),
             public_url: None,
             tcp,
+            declaration,
+            is_declared,
             withdrawn: false,
             former_id: None,
             access_rule: rule.map(Box::new),

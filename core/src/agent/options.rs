@@ -16,6 +16,7 @@ use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::interface::host::Transport;
 use crate::protocols::head::{valid_target, valid_value};
+use crate::protocols::protection::Declaration;
 use crate::protocols::rpc::Identity;
 use crate::protocols::tcp::call::TransportProtocol;
 use crate::routing::EndpointId;
@@ -177,6 +178,9 @@ pub struct ListenerOptions {
     pub protocol: Option<Protocol>,
     /// An access rule, which can only restrict what the node allows.
     pub rule: Option<Rule>,
+    /// Declares that anyone may use the endpoint, which a server at security level 3 otherwise keeps
+    /// closed. This lifts no rule and no token, and has no effect if `rule` requires credentials.
+    pub public: bool,
     /// Whether the user has tried to set a restriction that has no effect. The listener then does
     /// not serve through nodes at security level 2.
     #[doc(hidden)]
@@ -258,6 +262,7 @@ impl ListenerOptions {
             transport: Transport::Plain,
             protocol: None,
             rule: None,
+            public: false,
             has_ignored_guard: false,
             health_check: None,
             tcp: None,
@@ -286,6 +291,27 @@ impl ListenerOptions {
     pub fn validate(&self) -> Result<(), SettingsError> {
         self.backend().validate(&self.endpoint)?;
         self.routes.iter().try_for_each(|route| route.backend.validate(&self.endpoint))
+    }
+
+    /// Returns whom the listener means to serve, unless it requires credentials.
+    pub(super) fn declaration(&self) -> Option<Declaration> {
+        if self.requires_credentials() {
+            None
+        } else if self.rule.as_ref().is_some_and(Rule::has_allowlist) {
+            Some(Declaration::Networks)
+        } else {
+            (self.public && self.tcp.is_none()).then_some(Declaration::Public)
+        }
+    }
+
+    /// Returns whether the listener serves the calls that no node has checked.
+    pub(super) fn is_declared(&self) -> bool {
+        self.requires_credentials() || self.declaration().is_some()
+    }
+
+    fn requires_credentials(&self) -> bool {
+        self.tcp.is_some_and(|tcp| tcp.private)
+            || self.rule.as_ref().is_some_and(|rule| rule.authentication.is_required(false))
     }
 
     /// Returns the options of the service that handles the paths without a route.

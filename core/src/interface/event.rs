@@ -356,6 +356,25 @@ pub enum Event {
     },
     /// The node cannot store the usage of tenants, because the limit for usage has been reached.
     UsageFull,
+    /// A reload of the endpoints file has made addresses more open or unreachable.
+    #[non_exhaustive]
+    AudiencesChanged {
+        /// The first addresses, each with its audience before and after.
+        changes: Vec<String>,
+        /// The number of addresses.
+        total: usize,
+        /// Whether an address has lost a whole restriction or all of its clients, and not only
+        /// gained an entry in a list.
+        is_major: bool,
+    },
+    /// A peer that forwards requests has passed an allowlist, but is not a trusted proxy.
+    #[non_exhaustive]
+    UntrustedProxy {
+        /// The endpoint with the allowlist.
+        endpoint: EndpointId,
+        /// The peer's address.
+        proxy: IpAddr,
+    },
     /// The node cannot listen on a public port, and keeps retrying.
     #[non_exhaustive]
     PortUnavailable {
@@ -447,6 +466,10 @@ pub struct ListenerAccess {
     pub standby: bool,
     /// The paths for which the agent does not require its password, login or link.
     pub public_paths: Vec<String>,
+    /// The paths to which the agent's own credentials and allowlist are limited, if any.
+    pub protected_paths: Vec<String>,
+    /// Whether the listener is on standby, and gets the calls once the other agent disconnects.
+    pub takes_over: bool,
 }
 
 /// Why a draining node stopped waiting for its agents to move.

@@ -3,6 +3,7 @@
 //! A protocol knows nothing about endpoints, other connections or the cluster.
 
 pub(crate) mod bearer;
+pub(crate) mod checked;
 pub(crate) mod client_hello;
 pub mod head;
 pub mod http1;

@@ -62,6 +62,34 @@ impl Protection {
     }
 }
 
+/// Whom an agent without credentials means to serve. At security level 3, a call that the entry node
+/// has not checked needs an agent with credentials or with a declaration (`spec/protection.md`).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Declaration {
+    /// The agent has an allowlist.
+    Networks,
+    /// The agent's owner has declared the endpoint public.
+    Public,
+}
+
+impl Declaration {
+    pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
+        let value = fields.get(DECLARATION_HEADER)?;
+        [Self::Networks, Self::Public].into_iter().find(|one| one.name().as_bytes() == value)
+    }
+
+    pub(crate) fn write_header(self, fields: &mut Fields) {
+        fields.push(DECLARATION_HEADER.as_bytes(), self.name().as_bytes());
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Networks => "networks",
+            Self::Public => "public",
+        }
+    }
+}
+
 /// What an agent states so that it does not share or regain its endpoint by accident.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct SharingTerms {
@@ -116,11 +144,13 @@ pub enum Restriction {
     Denylist,
     /// The credentials that another restriction requires are not needed for some paths.
     PublicPaths,
+    /// The server has security level 3, and the endpoint is neither public nor protected.
+    Undeclared,
 }
 
 impl Restriction {
     /// All restrictions, in the order in which they are listed.
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Blocked,
         Self::Private,
         Self::Token,
@@ -132,6 +162,7 @@ impl Restriction {
         Self::Link,
         Self::Denylist,
         Self::PublicPaths,
+        Self::Undeclared,
     ];
 
     /// Returns the bit in the first two bytes of an ACCESS frame, read as a little-endian number.
@@ -148,6 +179,7 @@ impl Restriction {
             Self::Link => 10,
             Self::Denylist => 11,
             Self::PublicPaths => 12,
+            Self::Undeclared => 14,
         }
     }
 
@@ -178,6 +210,7 @@ impl Restriction {
             Self::Link => "link",
             Self::Denylist => "denylist",
             Self::PublicPaths => "public_paths",
+            Self::Undeclared => "undeclared",
         }
     }
 }
@@ -238,6 +271,7 @@ pub(crate) const SECURITY_LEVEL_HEADER: &str = "x-pico-security-level";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
 pub(crate) const REPORTED_NODES_MAX: usize = 32;
 
+const DECLARATION_HEADER: &str = "x-pico-audience";
 const MACHINE_HEADER: &str = "x-pico-machine";
 const STANDBY_HEADER: &str = "x-pico-standby";
 const FILTER_HEADER: &str = "x-pico-filtered";

@@ -1,5 +1,6 @@
 //! Custom domains: host names that an operator maps to endpoints (`spec/access.md`).
 
+use super::PublicUrl;
 use super::endpoint::{EndpointId, without_port};
 use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
@@ -96,6 +97,30 @@ impl Hosts {
     /// Iterates over the file's exact (non-wildcard) host names and their endpoints.
     pub(crate) fn exact(&self) -> impl Iterator<Item = (&str, &EndpointId)> {
         self.file.exact.iter().map(|(host, endpoint)| (host.as_str(), endpoint))
+    }
+
+    /// Iterates over the file's host names and wildcards.
+    pub(crate) fn file_names(&self) -> impl Iterator<Item = String> {
+        let wildcards = self.file.wildcards.keys().map(|parent| format!("*.{parent}"));
+        self.file.exact.keys().cloned().chain(wildcards)
+    }
+
+    /// Returns the custom domains and wildcards of an endpoint.
+    pub(crate) fn names_of(&self, endpoint: &EndpointId) -> Vec<String> {
+        let exact = self.names_in_file(endpoint).iter().chain(self.managed_names(endpoint));
+        let wildcard = self.wildcard_in_file(endpoint).map(|parent| format!("*.{parent}"));
+        exact.cloned().chain(wildcard).collect()
+    }
+
+    /// Returns the endpoint or pattern for the text of a pattern that is really a host name.
+    pub(crate) fn endpoint_of_host(
+        &self,
+        public: Option<&PublicUrl>,
+        name: &str,
+    ) -> Option<String> {
+        let by_domain = self.find(name.replace('*', "_").as_bytes()).map(ToString::to_string);
+        let by_url = || Some(name.strip_suffix(public?.bare_host())?.strip_suffix('.')?.into());
+        by_domain.or_else(by_url).filter(|endpoint| endpoint != name)
     }
 
     /// Returns whether a lowercase name is a custom domain, other than through a wildcard.

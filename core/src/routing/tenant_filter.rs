@@ -24,6 +24,11 @@ impl<'a> TenantFilter<'a> {
         Self { name: Some(name), plain_names: None }
     }
 
+    /// Also selects the plain names.
+    pub(crate) const fn with_plain_names(self, names: &'a dyn PlainNames) -> Self {
+        Self { plain_names: Some(names), ..self }
+    }
+
     /// Creates the filter for the value of the parameter `tenant`.
     pub(crate) fn parse(value: Option<&'a str>, names: &'a dyn PlainNames) -> Self {
         let with_plain = value.and_then(|text| text.strip_suffix(PLAIN_SUFFIX));

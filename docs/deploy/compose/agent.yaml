@@ -9,7 +9,7 @@ services:
   pico:
     build: { context: ../../.., dockerfile: docs/deploy/compose/Dockerfile }
     # The site is public. To restrict it, add a flag such as --allow=you@example.com.
-    command: [http, "app:80", --name, app]
+    command: [http, "app:80", --name, app, --public]
     restart: unless-stopped
     depends_on: [app]
     environment:

@@ -6,8 +6,10 @@ agent:
   listeners:
     - endpoint: shop
       addr: shop.default.svc:80
+      access: { public: true }
     - endpoint: wiki
       addr: wiki.default.svc:8080
+      access: { public: true }
   config:
     connect:
       url: https://tunnel.example.com

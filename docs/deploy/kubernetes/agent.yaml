@@ -15,9 +15,13 @@ data:
       token-file: /etc/pico/token
       url: https://tunnel.example.com
     listeners:
-    - addr: shop.default.svc:80
+    - access:
+        public: true
+      addr: shop.default.svc:80
       endpoint: shop
-    - addr: wiki.default.svc:8080
+    - access:
+        public: true
+      addr: wiki.default.svc:8080
       endpoint: wiki
     log:
       level: info
@@ -44,7 +48,7 @@ spec:
         app.kubernetes.io/instance: pico
         app.kubernetes.io/name: pico-agent
       annotations:
-        checksum/config: 9a5523f6786ed60c71d63f1ec1428b07ed7aa1743f86147aa7a194055366c9a6
+        checksum/config: 4b9213efcd3f5aff25381fee0b2d5ecb266db2b85dd8cbd4390814bd98b1ab1e
     spec:
       automountServiceAccountToken: false
       imagePullSecrets: []

@@ -8,3 +8,4 @@ agent:
   listeners:
     - endpoint: alice-home
       addr: traefik.kube-system.svc:8081
+      access: { public: true }

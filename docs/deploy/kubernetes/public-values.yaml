@@ -8,4 +8,4 @@ server:
   service:
     type: LoadBalancer
   config:
-    security-level: 2
+    security-level: 3

@@ -4,7 +4,7 @@ server:
   storage:
     enabled: true
   config:
-    security-level: 2
+    security-level: 3
   automountServiceAccountToken: true
   tokenRules:
     upstream:
@@ -22,3 +22,4 @@ agent:
   listeners:
     - endpoint: web.shop-a
       addr: web.shop-a.svc:80
+      access: { public: true }

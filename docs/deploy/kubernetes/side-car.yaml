@@ -34,6 +34,7 @@ spec:
             - http
             - shop
             - "3000"
+            - --public
             - --quiet
             - --log.level=info
             - --connect.url=https://tunnel.example.com

@@ -11,6 +11,9 @@ connect:
 listeners:
   - endpoint: my-endpoint
     addr: 3000
+# A server at security level 3 keeps the endpoint closed unless it is public or protected.
+#    access:
+#      public: true
 
 log:
   level: info

@@ -2,7 +2,7 @@
 # `man pico-server`.
 # After a change: pico config check /etc/pico/server.yaml && systemctl restart pico-server
 #
-# For a public server with automatic HTTPS, run `pico init DOMAIN --security-level 2 --dir /etc/pico`
+# For a public server with automatic HTTPS, run `pico init DOMAIN --security-level 3 --dir /etc/pico`
 # instead of editing this file. The service then reads /etc/pico/pico.yaml.
 
 # Keeps token revocations across restarts. systemd creates this directory.

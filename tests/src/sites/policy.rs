@@ -228,7 +228,8 @@ impl Policy {
         }
         let path = format!("{DIRECTORY}/endpoints.yaml");
         files.push((path.clone().into(), Value::Array(rules).to_string()));
-        in_memory::rules(&path, files).expect("the generated file is valid")
+        in_memory::rules(&path, pico_core::node::SecurityLevel::Two, files)
+            .expect("the generated file is valid")
     }
 }
 

@@ -290,7 +290,7 @@ fn shared_cache_may_not_store_a_response_behind_a_link() {
     for (sent, received) in [
         ("", "private"),
         ("Cache-Control: public, max-age=60\r\n", "private, max-age=60"),
-        ("Cache-Control: no-store\r\n", "no-store"),
+        ("Cache-Control: no-store\r\n", "private, no-store"),
     ] {
         let stream = site.open("GET", "/app.js", &[COOKIE], true);
         let response = format!("HTTP/1.1 200 OK\r\n{sent}Content-Length: 0\r\n\r\n");

@@ -223,6 +223,7 @@ fn status_responses_match_the_openapi_schemas() {
         ("/status/failures", "Traces"),
         ("/status/requests/failed", "Traces"),
         ("/status/problems", "Problems"),
+        ("/status/access?url=a", "Explanation"),
         ("/status/cluster", "ClusterHealth"),
         ("/status/nodes", "Nodes"),
         ("/status/endpoints?limit=1", "Endpoints"),

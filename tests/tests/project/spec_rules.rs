@@ -12,8 +12,17 @@ fn openapi_schemas_of_a_rule_have_exactly_the_keys_of_the_table() {
         .iter()
         .map(|key| (key.name, if key.placeholder().is_some() { "array" } else { "boolean" }))
         .collect();
-    let metadata =
-        ["endpoint", "overridden", "created", "updated", "etag", "warnings", "warning_codes"];
+    let metadata = [
+        "endpoint",
+        "overridden",
+        "created",
+        "updated",
+        "etag",
+        "warnings",
+        "warning_codes",
+        "access_changes",
+        "access_changes_total",
+    ];
     for (schema, others) in
         [("RuleInput", &[][..]), ("RulePatch", &["add-users"]), ("Rule", &metadata)]
     {

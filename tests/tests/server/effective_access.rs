@@ -168,8 +168,8 @@ fn rules_that_admit_nobody_are_reported_as_blocked() {
 #[test]
 fn rule_change_names_the_tcp_endpoint_that_it_opens() {
     for (rule, text) in [
-        (r#"{"access": "public"}"#, "no credentials for acme-a (TCP)"),
-        (PASSWORD, "a password (rule acme-*) for acme-a (TCP)"),
+        (r#"{"access": "public"}"#, "CONNECT acme-a: token -> anyone"),
+        (PASSWORD, "CONNECT acme-a: token -> password"),
     ] {
         for (suffix, is_opened) in [("tcp", true), ("tcp/private", false)] {
             let rig = &mut node(SecurityLevel::Two, &[Port::Upstream]);
@@ -190,7 +190,8 @@ fn lost_bans_are_always_named_and_lost_passwords_at_level_two() {
         let response = ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#);
         assert!(response.to_string().contains("covers 192.0.2.7/32"), "{response}");
         let response = ok(rig, "DELETE /rules/acme-*", "");
-        let is_named = response.to_string().contains("no credentials for acme-*, acme-a;");
+        let is_named = response["warning_codes"].to_string().contains("credentials_changed");
+        assert!(response.to_string().contains("acme-a: password -> anyone"), "{response}");
         assert_eq!(is_named, level == SecurityLevel::Two, "{response}");
     }
 }

@@ -203,7 +203,9 @@ fn request_warns_about_what_it_replaces_without_naming_it() {
     ] {
         let json = ok(rig, line, body);
         let codes = [code, "not_durable"].into_iter().filter(|it| !it.is_empty());
-        assert_eq!(json["warning_codes"], codes.collect::<Value>(), "{line} {body}");
+        let mut received = json["warning_codes"].as_array().unwrap().clone();
+        received.retain(|code| code != "access_widened");
+        assert_eq!(received, codes.collect::<Vec<_>>(), "{line} {body}");
         assert_eq!(json["users"].to_string(), users);
     }
     ok(rig, rule, r#"{"add-users": ["ann:1"]}"#);

@@ -50,8 +50,9 @@ fn port_opens_only_for_the_requested_protocols_and_stays_with_its_endpoint() {
     let rig = &mut ported(0, 103);
     assert_eq!(reserve(rig, "acme", 4).1["port_ranges"], "100-103");
     assert_eq!((open(rig).len(), &ok(rig, "GET /ports", "")["ports"]), (0, &json!([])));
-    let (status, port) = ask(rig, "acme-game", "tcp");
+    let (status, mut port) = ask(rig, "acme-game", "tcp");
     assert_eq!((status, &port["urls"]), (201, &json!(["tcp://acme-game.pico.test:100"])));
+    port.as_object_mut().unwrap().retain(|key, _| !key.starts_with("access_changes"));
     assert_eq!(ask(rig, "acme-game", "tcp"), (200, port));
     assert_eq!(ask(rig, "acme-vpn", "udp").1["port"], 101);
     assert_eq!(open(rig), ["100/tcp acme-game", "101/udp acme-vpn"]);

@@ -45,6 +45,7 @@ const ROUTES: &[(&str, &str, For)] = &[
     ("GET", "/status/endpoints/{acme-api}", For::Tenants),
     ("GET", "/status/tunnels", For::Tenants),
     ("GET", "/status/problems", For::Tenants),
+    ("GET", "/status/access?url=acme-api", For::Tenants),
     ("GET", "/status/agents", For::Tenants),
     ("GET", "/status/offline", For::Tenants),
     ("GET", "/status/history", For::Tenants),

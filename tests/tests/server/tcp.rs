@@ -461,7 +461,7 @@ fn token_is_required_for_connect_websocket_and_fixed_port_clients() {
     ] {
         rig.ask(0, &with_header(request, header));
         let (_, head) = agent.called(&mut rig);
-        assert_eq!(head.fields.len(), 4, "no header of the client is forwarded: {head:?}");
+        assert_eq!(head.fields.len(), 5, "no header of the client is forwarded: {head:?}");
     }
 }
 

@@ -4,7 +4,7 @@
 //! compute password hashes, and need the credentials that were removed from the request.
 
 use super::users::PresentedPassword;
-use super::{Authentication, EffectiveRule, Rule, Violation};
+use super::{Authentication, EffectiveRule, Violation};
 use crate::access::login::Identity;
 use crate::access::private_link::PrivateLink;
 use crate::basics::prelude::*;
@@ -24,6 +24,8 @@ pub(crate) struct AdmittedRequest {
     /// The method and the path. TCP connections and UDP flows have neither.
     http: Option<(Method, Path)>,
     pub(crate) proof: Option<Box<Proof>>,
+    /// Whether only an agent with a declaration may serve the call (`spec/protection.md`).
+    pub(crate) needs_declaration: bool,
 }
 
 /// How a request has satisfied the authentication of its rule.
@@ -45,6 +47,8 @@ pub(crate) enum Proof {
 pub(crate) struct RecheckContext<'a> {
     /// Whether the call needs a token unless its rule states another authentication.
     pub(crate) requires_token: bool,
+    /// Whether the call needs a grant of a rule, unless it relies on the agent's declaration.
+    pub(crate) requires_grant: bool,
     /// Whether the call has a valid token for its endpoint.
     pub(crate) has_token: bool,
     /// The user of the call's login session at the entry node.
@@ -58,6 +62,8 @@ pub(crate) enum Withdrawal {
     List(Box<Violation>),
     Token,
     Password,
+    /// The rule that granted the call is gone.
+    Grant,
     /// A login or a private link.
     Visitor(Reason),
 }
@@ -81,6 +87,7 @@ impl AdmittedRequest {
             other_clients: clients.collect(),
             http: (!is_tcp).then(|| (head.method.clone(), Path::new(head.target()))),
             proof: None,
+            needs_declaration: false,
         }
     }
 
@@ -90,11 +97,22 @@ impl AdmittedRequest {
         rule: Option<&EffectiveRule<'_>>,
         cx: RecheckContext<'_>,
     ) -> Result<(), Withdrawal> {
+        let head = rule.and_then(|_| self.to_head());
+        let rule = rule.cloned().map(|rule| match &head {
+            Some(head) => rule.for_path(head),
+            None => rule,
+        });
+        if cx.requires_grant
+            && !self.needs_declaration
+            && !rule.as_ref().is_some_and(|rule| rule.grants(head.as_ref()))
+        {
+            return Err(Withdrawal::Grant);
+        }
         let Some(rule) = rule else { return cx.check_token() };
         for client in core::iter::once(&self.client).chain(&self.other_clients) {
             rule.check_client_address(*client)?;
         }
-        if let Some(head) = self.to_head() {
+        if let Some(head) = head {
             if let Some(Proof::Preflight(announced)) = self.proof.as_deref()
                 && rule.admits_preflight(&head)
             {
@@ -107,17 +125,21 @@ impl AdmittedRequest {
         } else {
             rule.check_tcp()?;
         }
-        self.check_credentials(rule.authenticating_rule(), cx)
+        self.check_credentials(&rule, cx)
     }
 
-    fn check_credentials(&self, rule: &Rule, cx: RecheckContext<'_>) -> Result<(), Withdrawal> {
+    fn check_credentials(
+        &self,
+        rule: &EffectiveRule<'_>,
+        cx: RecheckContext<'_>,
+    ) -> Result<(), Withdrawal> {
         let proof = self.proof.as_deref();
-        match &rule.authentication {
+        match rule.authentication() {
             Authentication::Public => Ok(()),
             Authentication::Token => cx.check_token(),
             Authentication::Basic(users) => {
                 let is_listed = matches!(proof, Some(Proof::Password(password))
-                    if password.is_listed_in(users, &rule.endpoint));
+                    if password.is_listed_in(users, &rule.authenticating_rule().endpoint));
                 if is_listed { Ok(()) } else { Err(Withdrawal::Password) }
             }
             Authentication::Login(allow) => {
@@ -139,7 +161,7 @@ impl AdmittedRequest {
     }
 
     /// Rebuilds as much of an HTTP request as the checks of a rule read.
-    fn to_head(&self) -> Option<RequestHead> {
+    pub(crate) fn to_head(&self) -> Option<RequestHead> {
         let (method, path) = self.http.as_ref()?;
         let mut fields = Fields::new();
         if matches!(self.proof.as_deref(), Some(Proof::Preflight(_))) {

@@ -39,7 +39,8 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
         }
     }
     // A rule that states `inherit` has another effect above a rule for one endpoint than below it.
-    if all.file().any(|rule| rule.inheritance == Inheritance::Stated) {
+    if all.file().any(|rule| matches!(rule.inheritance, Inheritance::Stated | Inheritance::ByLevel))
+    {
         patterns.extend(
             all.file().map(|rule| format!("{} {}", rule.endpoint.as_str(), rule.states_token)),
         );
@@ -56,6 +57,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         endpoint,
         authentication,
         public_paths,
+        protected_paths,
         cors_preflight,
         shared_cache,
         methods,
@@ -86,6 +88,11 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
     let allow: Option<Vec<_>> = rule.allow_list().map(|list| list.entries().collect());
     if allow.is_some() || !public_paths.is_empty() || *cors_preflight {
         sum = digest(&json!([sum, allow, public_paths, cors_preflight]));
+    }
+    if protected_paths.is_partial() {
+        let paths: BTreeSet<_> =
+            protected_paths.patterns().iter().map(PathPattern::parts).collect();
+        sum = digest(&json!([sum, "protected-paths", paths]));
     }
     if *shared_cache {
         sum = digest(&json!([sum, "shared-cache"]));

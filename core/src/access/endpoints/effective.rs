@@ -1,5 +1,6 @@
 //! The combination of all rules that apply to one endpoint (`spec/access.md`).
 
+use super::audience::{Audience, Condition, Requirement, Scope, Source};
 use super::networks::NetworkSet;
 use super::rule::Inheritance;
 use super::{Authentication, EndpointPattern, Rule, RuleRejection};
@@ -7,9 +8,8 @@ use crate::access::login::AllowList;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
-use crate::protocols::protection::Restriction;
 use http::Method;
-use ipnet::{IpAdd as _, IpNet, Ipv4Net, Ipv6Net};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 /// The rules that apply to an endpoint. A client must pass the lists of all of them, and present
 /// the credentials of one.
@@ -32,6 +32,17 @@ pub struct EffectiveRule<'a> {
 pub(super) struct Layer<'a> {
     pub(super) rule: &'a Rule,
     pub(super) role: Role,
+    omitted: Omitted,
+}
+
+/// The part of a rule that does not apply to a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Omitted {
+    Nothing,
+    /// The password or login of a pattern, for a TCP or UDP endpoint at security level 3.
+    Credentials,
+    /// The credentials and the allowlist, for a path outside of `protected-paths`.
+    Protection,
 }
 
 /// How a rule takes part in an [`EffectiveRule`].
@@ -60,14 +71,50 @@ impl<'a> EffectiveRule<'a> {
     /// Adds a layer with a lower precedence than all earlier ones.
     #[inline]
     pub(super) fn push(effective: &mut Option<Self>, rule: &'a Rule, role: Role) {
-        let layer = Layer { rule, role };
+        let layer = Layer { rule, role, omitted: Omitted::Nothing };
         match effective {
-            Some(effective) => {
-                effective.others.push(layer);
-                effective.adopt_grants(layer);
-            }
+            Some(effective) => effective.push_layer(layer),
             None => *effective = Some(Self::new(layer)),
         }
+    }
+
+    #[inline]
+    fn push_layer(&mut self, layer: Layer<'a>) {
+        self.others.push(layer);
+        self.adopt_grants(layer);
+    }
+
+    /// Keeps the layers that follow from replacing the token of the proxy port.
+    pub(super) fn keep_tokens(&mut self) {
+        let last = self.others.last_mut().unwrap_or(&mut self.first);
+        last.role = Role::FileWithTokens;
+        let last = *last;
+        self.adopt_grants(last);
+    }
+
+    /// Returns the rules for the path of an HTTP request, given each rule's `protected-paths`.
+    #[inline]
+    pub(crate) fn for_path(self, head: &RequestHead) -> Self {
+        if !self.layers().any(|layer| layer.rule.protected_paths.is_partial()) {
+            return self;
+        }
+        self.omit(Omitted::Protection, |layer| layer.rule.protected_paths.excludes(head))
+    }
+
+    /// Returns the rules without the passwords and logins of patterns.
+    pub(crate) fn without_credentials_of_patterns(&self) -> Self {
+        self.omit(Omitted::Credentials, |layer| {
+            !layer.rule.endpoint.is_single() && !layer.is_closed()
+        })
+    }
+
+    #[cold]
+    fn omit(&self, omitted: Omitted, applies: impl Fn(&Layer<'a>) -> bool) -> Self {
+        let narrow =
+            |layer: &Layer<'a>| if applies(layer) { Layer { omitted, ..*layer } } else { *layer };
+        let mut narrowed = Self::new(narrow(&self.first));
+        self.others.iter().for_each(|layer| narrowed.push_layer(narrow(layer)));
+        narrowed
     }
 
     #[inline]
@@ -85,21 +132,17 @@ impl<'a> EffectiveRule<'a> {
 
     #[inline]
     fn adopt_grants(&mut self, layer: Layer<'a>) {
-        let Layer { rule, role } = layer;
+        let Layer { rule, role, .. } = layer;
         if role == Role::Replaced {
             return;
         }
-        // A managed rule without users stands for one that could not be decoded or merged. Its
-        // restrictions are unknown, so no other rule may admit anybody in its place.
-        if !layer.is_from_file()
-            && matches!(&rule.authentication, Authentication::Basic(users) if users.is_empty())
-        {
+        if layer.is_closed() {
             self.credentials = Some(layer);
             if !rule.has_exemptions() {
                 self.exemptions = Some(layer);
             }
         }
-        let decides = rule.states_access() || role == Role::FileWithTokens;
+        let decides = layer.states_access() || role == Role::FileWithTokens;
         if decides {
             self.credentials.get_or_insert(layer);
         }
@@ -125,12 +168,42 @@ impl<'a> EffectiveRule<'a> {
 
     /// Returns the credentials that clients must present.
     pub fn authentication(&self) -> &'a Authentication {
-        &self.authenticating_rule().authentication
+        let deciding = self.credentials.filter(|layer| layer.states_access());
+        deciding.map_or(&Authentication::Token, |layer| &layer.rule.authentication)
+    }
+
+    /// Returns whether a rule has chosen the authentication, instead of following the proxy port.
+    pub(crate) fn states_access(&self) -> bool {
+        self.credentials.is_some_and(Layer::states_access)
+    }
+
+    /// Iterates over the rules whose credentials do not apply to the path of this request.
+    pub(crate) fn rules_for_other_paths(&self) -> impl Iterator<Item = &'a Rule> {
+        let layers = self.applied_layers().filter(|layer| layer.omitted == Omitted::Protection);
+        layers.map(|layer| layer.rule)
+    }
+
+    /// Returns whether a request that these rules admit has passed credentials or an allowlist, or
+    /// has a grant. A TCP connection has no `head`.
+    pub(crate) fn grants(&self, head: Option<&RequestHead>) -> bool {
+        self.states_access()
+            || self.applied_layers().any(|layer| layer.rule.has_allowlist())
+            || self.rules_for_other_paths().next().is_some()
+            || head.is_some_and(|head| self.has_public_path(head) || self.admits_preflight(head))
+    }
+
+    /// Returns whether the client has had to pass an allowlist.
+    pub(crate) fn has_allowlist(&self) -> bool {
+        self.allowlist_layers().any(|layer| layer.rule.has_allowlist())
+    }
+
+    fn allowlist_layers(&self) -> impl Iterator<Item = &Layer<'a>> {
+        self.layers().filter(|layer| layer.applies_allowlist())
     }
 
     /// Returns the accounts that can log in, if a login is required.
     pub(crate) fn allow_list(&self) -> Option<&'a AllowList> {
-        self.authenticating_rule().allow_list()
+        if let Authentication::Login(list) = self.authentication() { Some(list) } else { None }
     }
 
     /// Returns whether a request is a CORS preflight that needs no credentials.
@@ -141,11 +214,6 @@ impl<'a> EffectiveRule<'a> {
     /// Returns whether the path of a request needs no credentials.
     pub(crate) fn has_public_path(&self, head: &RequestHead) -> bool {
         self.exemptions.is_some_and(|layer| layer.rule.has_public_path(head))
-    }
-
-    /// Returns whether any path needs no credentials.
-    pub(crate) fn has_public_paths(&self) -> bool {
-        self.exemptions.is_some_and(|layer| !layer.rule.public_paths.is_empty())
     }
 
     pub(crate) const fn is_passthrough(&self) -> bool {
@@ -163,7 +231,7 @@ impl<'a> EffectiveRule<'a> {
 
     /// Returns whether a rule has an allowlist that a shared cache must not bypass.
     pub(crate) fn has_private_allowlist(&self) -> bool {
-        self.applied_layers().any(|layer| layer.rule.has_private_allowlist())
+        self.allowlist_layers().any(|layer| layer.rule.has_private_allowlist())
     }
 
     /// Checks the client's address, which is `None` if it is unknown.
@@ -171,8 +239,8 @@ impl<'a> EffectiveRule<'a> {
         &self,
         client: Option<IpAddr>,
     ) -> Result<(), Box<Violation>> {
-        for Layer { rule, role } in self.layers() {
-            if *role != Role::Replaced || rule.denies_address(client) {
+        for layer @ Layer { rule, .. } in self.layers() {
+            if layer.applies_allowlist() || rule.denies_address(client) {
                 let blame = |rejection| Violation::new(rule, rule.address_key(client), rejection);
                 rule.check_client_address(client).map_err(blame)?;
             }
@@ -220,19 +288,88 @@ impl<'a> EffectiveRule<'a> {
         Err(Violation::new(rule, key, (Reason::Forbidden, None)).into())
     }
 
-    /// Returns whether a TCP client that presents a token is refused, as `pico forward` then is.
-    pub(crate) fn refuses_tcp_tokens(&self) -> bool {
-        self.needs_http() || matches!(self.authentication(), Authentication::Basic(_))
+    /// Returns the conditions of these rules. `requires_token` is whether clients need a token
+    /// unless a rule states other credentials, with the setting that requires it.
+    pub(crate) fn audience(
+        &self,
+        is_http: bool,
+        requires_token: Option<Source<'a>>,
+    ) -> Audience<'a> {
+        let mut audience = Audience::default();
+        self.add_credentials(&mut audience, is_http, requires_token);
+        for layer in self.layers() {
+            layer.add_lists(&mut audience, is_http);
+        }
+        let mut refuse = |why| audience.require(Requirement::Impossible(why), self.first.source());
+        let exempts_preflights = self.exemptions.is_some_and(|layer| layer.rule.cors_preflight);
+        if !is_http && self.needs_http() {
+            refuse("a rule restricts methods or paths, which only HTTP requests have");
+        } else if !self.allows_any_method() && !exempts_preflights {
+            refuse("the rules have no allowed method in common");
+        }
+        let is_partial = |layer: &Layer<'a>| is_http && layer.rule.protected_paths.is_partial();
+        if !self.omit(Omitted::Protection, is_partial).allows_any_address() {
+            refuse("the rules leave no allowed address");
+        }
+        audience
     }
 
-    /// Returns whether the rules leave no user, no method or no client address.
-    pub(crate) fn admits_nobody(&self) -> bool {
-        let exempting = self.exemptions.map(|layer| layer.rule);
-        let has_no_user =
-            matches!(self.authentication(), Authentication::Basic(users) if users.is_empty());
-        has_no_user && !exempting.is_some_and(Rule::has_exemptions)
-            || !self.allows_any_method() && exempting.is_none_or(|rule| !rule.cors_preflight)
-            || !self.allows_any_address()
+    /// Adds the credentials for the paths that the deciding rule protects, and then for the rest.
+    fn add_credentials(
+        &self,
+        audience: &mut Audience<'a>,
+        is_http: bool,
+        requires_token: Option<Source<'a>>,
+    ) {
+        let mut rest = self.clone();
+        let mut outside = Vec::new();
+        loop {
+            let deciding = rest.credentials.filter(|layer| layer.states_access());
+            let source = deciding.map(Layer::source).or(requires_token);
+            let Some(source) = source else { return };
+            let requirement = match rest.authentication() {
+                Authentication::Public => return audience.require(Requirement::Nothing, source),
+                Authentication::Basic(users) if users.is_empty() => {
+                    Requirement::Impossible("the rule requires a password, but has no users")
+                }
+                Authentication::Basic(users) => Requirement::Password(users),
+                Authentication::Login(accounts) if is_http => Requirement::Login(accounts),
+                // A TCP client passes a login only with a token.
+                Authentication::Token | Authentication::Login(_) => Requirement::Token,
+                Authentication::Link(_) => Requirement::Impossible("only an agent has a link"),
+            };
+            let only = deciding.filter(|layer| is_http && layer.has_own_credentials());
+            let only =
+                only.map(|layer| &layer.rule.protected_paths).filter(|only| only.is_partial());
+            let exempt = if is_http { rest.exempt_scope() } else { Scope::default() };
+            let scope = Scope { only, outside: outside.clone(), ..exempt };
+            audience.conditions.push(Condition { requirement, scope, source });
+            let Some(only) = only else { return };
+            outside.push(only);
+            rest = rest.omit(Omitted::Protection, |layer| {
+                core::ptr::eq(&raw const layer.rule.protected_paths, only)
+            });
+        }
+    }
+
+    /// Returns the scope of all HTTP requests that no exemption covers.
+    pub(crate) fn exempt_scope(&self) -> Scope<'a> {
+        let Some(Layer { rule, .. }) = self.exemptions else { return Scope::default() };
+        let exempts_preflights = rule.cors_preflight;
+        Scope { public_paths: &rule.public_paths, exempts_preflights, ..Scope::default() }
+    }
+
+    /// Returns the wider rule whose exemptions those of `rule` replace, and the keys that are lost.
+    pub(super) fn replaced_exemptions(&self, rule: &Rule) -> Option<(&'a Rule, &'static str)> {
+        let mut layers = self.applied_layers().skip_while(|layer| *layer.rule != *rule).skip(1);
+        let wider = layers.find(|layer| layer.states_access() || layer.rule.has_exemptions())?.rule;
+        if rule.states_access() || !rule.has_exemptions() {
+            None
+        } else if !super::paths::all_covered(&wider.public_paths, &rule.public_paths) {
+            Some((wider, "public-paths"))
+        } else {
+            (wider.cors_preflight && !rule.cors_preflight).then_some((wider, "cors-preflight"))
+        }
     }
 
     fn allows_any_method(&self) -> bool {
@@ -243,57 +380,26 @@ impl<'a> EffectiveRule<'a> {
     }
 
     fn allows_any_address(&self) -> bool {
-        let lists = || self.applied_layers().map(|layer| &layer.rule.networks);
+        let lists = || self.allowlist_layers().map(|layer| &layer.rule.networks);
+        let denied: Vec<_> = self.layers().flat_map(|layer| &layer.rule.deny_networks).collect();
         let everything = [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())];
         // Networks are nested or disjoint, so an intersection consists of listed networks.
         lists().flatten().copied().chain(everything).any(|network| {
-            !self.denies_network(network)
+            !NetworkSet::together_cover(&denied, network)
                 && lists().all(|list| {
                     list.is_empty() || list.iter().any(|wider| wider.contains(&network))
                 })
         })
     }
 
-    fn denylists(&self) -> impl Iterator<Item = &NetworkSet> {
-        self.layers().flat_map(|layer| &layer.rule.deny_networks)
+    /// Returns whether the clients of a fixed or public port are refused, because they have neither
+    /// credentials nor an HTTP request.
+    pub fn closes_ports(&self, requires_tokens: bool) -> bool {
+        self.authentication().is_required(requires_tokens) || self.needs_http()
     }
 
-    /// Returns the denied networks that the `new` rules do not deny completely.
-    pub(crate) fn unbanned_by(&self, new: Option<&Self>) -> BTreeSet<IpNet> {
-        self.denylists()
-            .filter(|set| new.is_none_or(|new| new.denylists().all(|kept| kept != *set)))
-            .flat_map(NetworkSet::networks)
-            .copied()
-            .filter(|network| new.is_none_or(|new| !new.denies_network(*network)))
-            .collect()
-    }
-
-    /// Returns whether the denylists together cover all of `network`.
-    fn denies_network(&self, network: IpNet) -> bool {
-        let mut next = network.network();
-        loop {
-            let Some(denied) = self.denylists().find_map(|set| set.find(next)) else {
-                return false;
-            };
-            if denied.broadcast() >= network.broadcast() {
-                return true;
-            }
-            next = match denied.broadcast() {
-                IpAddr::V4(last) => IpAddr::V4(last.saturating_add(1_u32)),
-                IpAddr::V6(last) => IpAddr::V6(last.saturating_add(1_u128)),
-            };
-        }
-    }
-
-    /// Returns the restrictions that the rules impose, apart from those of the port.
-    pub(crate) fn restrictions(&self) -> impl Iterator<Item = Restriction> {
-        let credentials =
-            self.authenticating_rule().restrictions().filter(|kind| kind.is_credential());
-        let lists = [Restriction::Networks, Restriction::Requests].into_iter().filter(|kind| {
-            self.applied_layers().any(|layer| layer.rule.restrictions().any(|own| own == *kind))
-        });
-        let has_denylist = self.layers().any(|layer| !layer.rule.deny_networks.is_empty());
-        credentials.chain(lists).chain(has_denylist.then_some(Restriction::Denylist))
+    pub(crate) fn has_rule_for_one_endpoint(&self) -> bool {
+        self.layers().any(|layer| layer.rule.endpoint.is_single())
     }
 
     /// Returns whether a rule of the management API applies.
@@ -308,9 +414,21 @@ impl<'a> EffectiveRule<'a> {
 
     /// Returns whether the result depends on the key `inherit`, which version 0.1.4 does not know.
     pub(crate) fn depends_on_inherit(&self) -> bool {
-        self.layers().any(|Layer { rule, role }| {
+        self.layers().any(|Layer { rule, role, .. }| {
             rule.inheritance == Inheritance::Stated
                 && (*role != Role::Replaced || !rule.deny_networks.is_empty())
+        })
+    }
+
+    /// Returns whether a node below security level 3 would apply fewer of these rules.
+    pub(crate) fn depends_on_level(&self) -> bool {
+        let layers = self.applied_layers();
+        let mut later =
+            layers.skip_while(|layer| layer.rule.inheritance != Inheritance::ByLevel).skip(1);
+        later.any(|layer| match layer.rule.inheritance {
+            Inheritance::Implied => false,
+            Inheritance::Stated => layer.is_from_file(),
+            Inheritance::Off | Inheritance::ByLevel => true,
         })
     }
 
@@ -332,13 +450,66 @@ impl<'a> EffectiveRule<'a> {
 /// An agent's listener has only one rule.
 impl<'a> From<&'a Rule> for EffectiveRule<'a> {
     fn from(rule: &'a Rule) -> Self {
-        Self::new(Layer { rule, role: Role::File })
+        Self::new(Layer { rule, role: Role::File, omitted: Omitted::Nothing })
     }
 }
 
-impl Layer<'_> {
+impl<'a> Layer<'a> {
     const fn is_from_file(self) -> bool {
         matches!(self.role, Role::File | Role::FileWithTokens)
+    }
+
+    /// Returns whether the rule has a password, a login or a link.
+    const fn has_own_credentials(self) -> bool {
+        self.rule.authentication.is_required(false)
+    }
+
+    fn states_access(self) -> bool {
+        self.rule.states_access()
+            && (self.omitted == Omitted::Nothing || !self.has_own_credentials())
+    }
+
+    fn applies_allowlist(self) -> bool {
+        self.role != Role::Replaced && self.omitted != Omitted::Protection
+    }
+
+    /// A managed rule without users stands for one that could not be decoded or merged. Its
+    /// restrictions are unknown, so no other rule may admit anybody in its place.
+    fn is_closed(self) -> bool {
+        !self.is_from_file()
+            && self.omitted == Omitted::Nothing
+            && matches!(&self.rule.authentication, Authentication::Basic(users) if users.is_empty())
+    }
+
+    const fn source(self) -> Source<'a> {
+        if self.is_from_file() {
+            Source::FileRule(self.rule)
+        } else {
+            Source::ManagedRule(self.rule)
+        }
+    }
+
+    fn add_lists(self, audience: &mut Audience<'a>, is_http: bool) {
+        let Rule { networks, deny_networks, methods, paths, protected_paths, .. } = self.rule;
+        let source = self.source();
+        for set in deny_networks {
+            audience.require(Requirement::Denylist(set), source);
+        }
+        if self.role == Role::Replaced {
+            return;
+        }
+        if !networks.is_empty() {
+            let only = Some(protected_paths).filter(|only| is_http && only.is_partial());
+            let requirement = Requirement::Networks(networks);
+            let scope = Scope { only, ..Scope::default() };
+            audience.conditions.push(Condition { requirement, scope, source });
+        }
+        if !methods.is_empty() {
+            audience.require(Requirement::Methods(methods), source);
+        }
+        if !paths.is_empty() {
+            audience.require(Requirement::Paths(paths), source);
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! form is derived from the same table.
 
 use super::networks::NetworkSet;
+use super::protected_paths::ProtectedPaths;
 use super::rule::Inheritance;
 use super::users::add_stored_user;
 use super::values::{self, Syntax};
@@ -33,6 +34,8 @@ pub struct RuleKeys {
     allow: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     public_paths: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    protected_paths: Vec<String>,
     #[serde(skip_serializing_if = "Not::not")]
     cors_preflight: bool,
     #[serde(skip_serializing_if = "Not::not")]
@@ -195,6 +198,17 @@ pub const KEYS: &[Key] = &[
         field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.public_paths),
     },
     Key {
+        name: "protected-paths",
+        help: "Require the password, login or allowlist only for these paths, such as '/admin/*'",
+        since_version: LEVEL_THREE_SINCE,
+        agent: Some(AgentKey {
+            effect: Effect::ExemptsRequests,
+            help: "Require the password, login, link or allowlist only for these paths, such as \
+                   /admin/*. The rest of the site is public",
+        }),
+        field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.protected_paths),
+    },
+    Key {
         name: "cors-preflight",
         help: "Require no credentials for CORS preflight requests",
         since_version: [0, 1, 3],
@@ -222,6 +236,8 @@ pub const KEYS: &[Key] = &[
 
 /// The first version with the key `inherit`, and with security levels.
 pub(crate) const INHERIT_SINCE: [u32; 3] = [0, 1, 5];
+/// The first version with security level 3, and with the key `protected-paths`.
+pub(crate) const LEVEL_THREE_SINCE: [u32; 3] = [0, 1, 6];
 
 impl RuleKeys {
     /// Returns the keys of a rule that admits nobody.
@@ -238,6 +254,7 @@ impl RuleKeys {
         self.users.clear();
         self.allow.clear();
         self.public_paths.clear();
+        self.protected_paths.clear();
         self.cors_preflight = false;
         self.passthrough = false;
         self.conflict = false;
@@ -293,6 +310,7 @@ impl RuleKeys {
             users,
             allow,
             public_paths,
+            protected_paths,
             cors_preflight,
             shared_cache,
             methods,
@@ -304,10 +322,12 @@ impl RuleKeys {
             conflict: _,
         } = self;
         let denied = parse_each("deny-networks", deny_networks, values::parse_network)?;
+        let protected = parse_each("protected-paths", protected_paths, values::parse_path_pattern)?;
         let rule = Rule {
             endpoint,
             authentication: authentication(*access, users, allow)?,
             public_paths: parse_each("public-paths", public_paths, values::parse_path_pattern)?,
+            protected_paths: ProtectedPaths::new(protected),
             cors_preflight: *cors_preflight,
             shared_cache: *shared_cache,
             methods: values::add_implied_head(parse_each(
@@ -326,8 +346,12 @@ impl RuleKeys {
             Err(invalid("access", NO_TOKENS_MESSAGE))
         } else if rule.passthrough && rule.authentication.is_required(requires_tokens) {
             Err(invalid("passthrough", PASSTHROUGH_CREDENTIALS_MESSAGE))
-        } else if rule.passthrough && rule.needs_http() {
+        } else if rule.passthrough && (rule.needs_http() || rule.protected_paths.is_partial()) {
             Err(invalid("passthrough", PASSTHROUGH_REQUESTS_MESSAGE))
+        } else if rule.protected_paths.is_partial()
+            && !(rule.authentication.is_required(false) || rule.has_allowlist())
+        {
+            Err(invalid("protected-paths", NOTHING_TO_LIMIT_MESSAGE))
         } else {
             Ok(rule)
         }
@@ -361,11 +385,37 @@ impl RuleKeys {
         !self.deny_networks.is_empty() && rest == Self::default()
     }
 
+    /// Returns this version without its omissions: a key that it lacks keeps its `previous` value,
+    /// and a new rule inherits. The result admits only the clients that this version names.
+    pub(crate) fn stated_over(&self, previous: Option<&Self>) -> Self {
+        let Some(previous) = previous else { return Self { inherit: true, ..self.clone() } };
+        let list = |field: fn(&Self) -> &Vec<String>| {
+            field(if field(self).is_empty() { previous } else { self }).clone()
+        };
+        let credentials = if self.access.is_some() { self } else { previous };
+        Self {
+            access: credentials.access,
+            users: credentials.users.clone(),
+            allow: credentials.allow.clone(),
+            public_paths: list(|keys| &keys.public_paths),
+            protected_paths: list(|keys| &keys.protected_paths),
+            cors_preflight: self.cors_preflight || previous.cors_preflight,
+            methods: list(|keys| &keys.methods),
+            paths: list(|keys| &keys.paths),
+            networks: list(|keys| &keys.networks),
+            deny_networks: list(|keys| &keys.deny_networks),
+            inherit: previous.inheritance() != Inheritance::Off,
+            ..self.clone()
+        }
+    }
+
     /// Returns the rule that admits only what both rules admit, or `None` if no client remains.
     pub(crate) fn restrict_to(self, other: Self) -> Option<Self> {
         use AccessMode::{Basic, Login, Public, Token};
         let (access, users, allow) = match (self.access, other.access) {
             _ if !self.inherits_like(&other) => return None,
+            // The other paths may need the credentials of a wider rule or of the port.
+            _ if self.protected_paths != other.protected_paths => return None,
             (Some(Basic), Some(Basic)) => {
                 let is_common =
                     |(name, hash): &(String, String)| other.users.get(name) == Some(hash);
@@ -389,6 +439,7 @@ impl RuleKeys {
             users,
             allow,
             public_paths: public_paths.filter(|path| other.public_paths.contains(path)).collect(),
+            protected_paths: self.protected_paths,
             cors_preflight: self.cors_preflight && other.cors_preflight,
             shared_cache: self.shared_cache && other.shared_cache,
             methods: intersect_allowlists(self.methods, other.methods)?,
@@ -526,6 +577,8 @@ fn invalid(key: &'static str, why: impl Into<String>) -> InvalidRule {
 const EMPTY_LIST_MESSAGE: &str = "expected at least one value; remove the key to use the default";
 const NO_TOKENS_MESSAGE: &str = "the proxy port does not require tokens; set proxy.auth.keys-file \
     or proxy.auth.rules-file";
+const NOTHING_TO_LIMIT_MESSAGE: &str = "protects nothing without a password, a login or an \
+    allowlist of its own; the key never limits those of another rule";
 const PASSTHROUGH_CREDENTIALS_MESSAGE: &str = "the node cannot read tokens or passwords in \
     encrypted requests; set access to public, and let the service authenticate its clients";
 const PASSTHROUGH_REQUESTS_MESSAGE: &str =

@@ -1,6 +1,7 @@
 //! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
 pub(crate) mod admitted;
+pub(crate) mod audience;
 pub(crate) mod digest;
 pub(crate) mod effective;
 pub(crate) mod hashes;
@@ -11,6 +12,7 @@ pub(crate) mod passwords;
 mod paths;
 pub(crate) mod prefix;
 pub(crate) mod preflight;
+pub(crate) mod protected_paths;
 pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod sanitize;

@@ -1,7 +1,7 @@
 //! A large set of IP networks.
 
 use crate::basics::prelude::*;
-use ipnet::IpNet;
+use ipnet::{IpAdd as _, IpNet};
 
 /// Networks among which a lookup takes logarithmic time. Clones share their data.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -28,9 +28,34 @@ impl NetworkSet {
         self.find(address).is_some()
     }
 
+    /// Returns a number that only the clones of this set share.
+    pub(super) fn allocation_id(&self) -> usize {
+        self.0.as_ptr().addr()
+    }
+
+    /// Iterates over the networks that `other` does not cover completely.
+    pub(super) fn not_covered_by(&self, other: &Self) -> impl Iterator<Item = IpNet> {
+        self.0.iter().copied().filter(move |network| !Self::together_cover(&[other], *network))
+    }
+
+    /// Returns whether every address of `network` is in one of the `sets`.
+    pub(super) fn together_cover(sets: &[&Self], network: IpNet) -> bool {
+        let mut next = network.network();
+        loop {
+            let Some(found) = sets.iter().find_map(|set| set.find(next)) else { return false };
+            if found.broadcast() >= network.broadcast() {
+                return true;
+            }
+            next = match found.broadcast() {
+                IpAddr::V4(last) => IpAddr::V4(last.saturating_add(1_u32)),
+                IpAddr::V6(last) => IpAddr::V6(last.saturating_add(1_u128)),
+            };
+        }
+    }
+
     /// Returns the network that contains `address`.
     #[inline]
-    pub(super) fn find(&self, address: IpAddr) -> Option<&IpNet> {
+    fn find(&self, address: IpAddr) -> Option<&IpNet> {
         let after = self.0.partition_point(|network| network.addr() <= address);
         self.0.get(after.checked_sub(1)?).filter(|network| network.contains(&address))
     }

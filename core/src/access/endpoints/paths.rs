@@ -46,6 +46,15 @@ pub(super) fn any_matches(patterns: &[PathPattern], head: &RequestHead) -> bool 
     path.is_some_and(|path| patterns.iter().any(|pattern| pattern.matches_normalized(&path)))
 }
 
+/// Returns whether `wider` matches every path that one of the `patterns` matches.
+pub(super) fn all_covered(patterns: &[PathPattern], wider: &[PathPattern]) -> bool {
+    let is_covered = |pattern: &PathPattern| {
+        let mut candidates = wider.iter().filter(|wider| pattern.is_exact || !wider.is_exact);
+        candidates.any(|wider| wider.matches_normalized(&pattern.prefix))
+    };
+    patterns == wider || patterns.iter().all(is_covered)
+}
+
 /// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
 /// *`.
 pub(crate) fn path_of(head: &RequestHead) -> Option<&[u8]> {

@@ -1,7 +1,9 @@
 //! An access rule, in the form that nodes and agents enforce (`spec/access.md`).
 
+use super::audience::is_allowlist;
 use super::networks::NetworkSet;
 use super::preflight::is_preflight;
+use super::protected_paths::ProtectedPaths;
 use super::{Lookup, PathPattern, Users, basic_credentials, look_up, paths};
 use crate::access::auth::EndpointPattern;
 use crate::access::login::AllowList;
@@ -25,6 +27,9 @@ pub struct Rule {
     pub authentication: Authentication,
     /// The paths that need no credentials.
     pub public_paths: Vec<PathPattern>,
+    /// The paths to which `authentication` and `networks` are limited.
+    #[doc(hidden)]
+    pub protected_paths: ProtectedPaths,
     /// Whether CORS preflight requests need no credentials.
     pub cors_preflight: bool,
     /// The allowed HTTP methods. The type is that of version 1 of the `http` crate.
@@ -58,6 +63,9 @@ pub enum Inheritance {
     Implied,
     /// The rule has the key.
     Stated,
+    /// The rule is in the endpoints file and lacks the key, so it inherits at security level 3.
+    /// Managed rules still cannot loosen it.
+    ByLevel,
 }
 
 /// The credentials that a rule requires.
@@ -90,6 +98,7 @@ impl Rule {
             endpoint,
             authentication,
             public_paths: Vec::new(),
+            protected_paths: ProtectedPaths::default(),
             cors_preflight: false,
             methods: Vec::new(),
             paths: Vec::new(),
@@ -113,7 +122,7 @@ impl Rule {
         }
     }
 
-    pub(super) fn denies_address(&self, client: Option<IpAddr>) -> bool {
+    pub(crate) fn denies_address(&self, client: Option<IpAddr>) -> bool {
         self.deny_networks.iter().any(|set| client.is_none_or(|client| set.contains(client)))
     }
 
@@ -198,6 +207,11 @@ impl Rule {
         !(self.methods.is_empty() && self.paths.is_empty())
     }
 
+    /// Returns whether `networks` restricts the clients.
+    pub(crate) fn has_allowlist(&self) -> bool {
+        is_allowlist(&self.networks)
+    }
+
     /// Returns whether the rule has an allowlist that a shared cache must not bypass.
     pub(crate) fn has_private_allowlist(&self) -> bool {
         !self.shared_cache && self.networks.iter().any(|network| network.prefix_len() > 0)
@@ -220,11 +234,9 @@ impl Rule {
             Authentication::Login(_) => Some(Restriction::Login),
             Authentication::Link(_) => Some(Restriction::Link),
         };
-        let widest = self.networks.iter().map(IpNet::prefix_len).min();
-        let networks = widest.is_some_and(|prefix| prefix > 0).then_some(Restriction::Networks);
         credentials
             .into_iter()
-            .chain(networks)
+            .chain(self.has_allowlist().then_some(Restriction::Networks))
             .chain(self.needs_http().then_some(Restriction::Requests))
     }
 }

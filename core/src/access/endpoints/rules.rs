@@ -6,7 +6,6 @@ use super::networks::NetworkSet;
 use super::rule::Inheritance;
 use super::{EffectiveRule, Rule};
 use crate::access::login::AllowList;
-use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::protocols::protection::Restriction;
@@ -88,6 +87,27 @@ impl Rules {
         self.file.iter().chain(self.inheriting.all.iter().map(|(_, rule)| rule))
     }
 
+    /// Returns the file's rules in the order of the file.
+    pub(crate) fn in_order(&self) -> Vec<&Rule> {
+        let inheriting = self.inheriting.all.iter().map(|(above, rule)| (*above, rule));
+        let mut all: Vec<_> = inheriting.chain(self.file.iter().enumerate()).collect();
+        all.sort_by_key(|(rules_above, _)| *rules_above);
+        all.into_iter().map(|(_, rule)| rule).collect()
+    }
+
+    /// Describes the rules of the file that name a host instead of its endpoint.
+    #[doc(hidden)]
+    pub fn host_name_warnings(&self, public: Option<&PublicUrl>) -> Vec<String> {
+        let describe = |rule: &Rule| {
+            let name = rule.endpoint.as_str();
+            let endpoint = self.hosts.endpoint_of_host(public, name)?;
+            Some(format!(
+                "the rule for {name} names a host, and does not protect it; write {endpoint}"
+            ))
+        };
+        self.file().filter_map(describe).collect()
+    }
+
     /// Returns whether a rule of the file has a denylist without entries.
     pub(crate) fn has_empty_denylist(&self) -> bool {
         self.file().flat_map(|rule| &rule.deny_networks).any(NetworkSet::is_empty)
@@ -142,16 +162,25 @@ impl Rules {
                 }
             }
         }
+        let last_in_file = position.and_then(|position| self.file.get(position));
+        if let Some(rule) = last_in_file {
+            EffectiveRule::push(&mut effective, rule, Role::File);
+        }
         let mut managed_role = Role::Managed;
-        if let Some(rule) = position.and_then(|position| self.file.get(position)) {
-            let role = if self.requires_tokens { Role::FileWithTokens } else { Role::File };
-            EffectiveRule::push(&mut effective, rule, role);
+        let binds =
+            |rule: &Rule| matches!(rule.inheritance, Inheritance::Off | Inheritance::ByLevel);
+        if let Some(in_file) = &mut effective
+            && in_file.layers().any(|layer| binds(layer.rule))
+        {
             managed_role = Role::BelowFile;
+            if self.requires_tokens {
+                in_file.keep_tokens();
+            }
         }
         for rule in managed_rules_for(&self.managed, name) {
             if rule.inherits() {
                 EffectiveRule::push(&mut effective, rule, managed_role);
-            } else if managed_role == Role::Managed {
+            } else if last_in_file.is_none() && managed_role != Role::Replaced {
                 EffectiveRule::push(&mut effective, rule, managed_role);
                 managed_role = Role::Replaced;
             }
@@ -209,6 +238,9 @@ impl Rules {
             let why = format!("the rule for {name} does not apply to {bare}; add a rule for it");
             return (restricts && !is_covered).then_some(why);
         }
+        if let Some(why) = self.describe_replaced_exemptions(rule) {
+            return Some(why);
+        }
         let wider = self.replaced_by(rule)?;
         let denies = |denied: &IpNet| {
             rule.deny_networks
@@ -220,9 +252,12 @@ impl Rules {
         };
         let credentials =
             |of: &Rule| of.restrictions().find(|restriction| restriction.is_credential());
+        let is_narrower = !rule.protected_paths.covers(&wider.protected_paths);
+        let lacks_credentials = is_narrower || credentials(rule).is_none();
+        let lacks_networks = is_narrower || rule.networks.is_empty();
         let lost = [
-            credentials(wider).filter(|_| credentials(rule).is_none()).map(Restriction::name),
-            (rule.networks.is_empty() && !wider.networks.is_empty()).then_some("networks"),
+            credentials(wider).filter(|_| lacks_credentials).map(Restriction::name),
+            (lacks_networks && !wider.networks.is_empty()).then_some("networks"),
             (!wider.inherits() && !wider.deny_networks.iter().all(keeps)).then_some("denylist"),
             (rule.methods.is_empty() && !wider.methods.is_empty()).then_some("methods"),
             (rule.paths.is_empty() && !wider.paths.is_empty()).then_some("paths"),
@@ -237,20 +272,20 @@ impl Rules {
         })
     }
 
+    /// Describes the inherited exemptions that those of `rule` replace, if there are any.
+    pub(crate) fn describe_replaced_exemptions(&self, rule: &Rule) -> Option<String> {
+        let name = rule.endpoint.as_str();
+        let (wider, key) = self.combine(name)?.replaced_exemptions(rule)?;
+        let wider = wider.endpoint.as_str();
+        Some(format!(
+            "the exemptions of the rule for {name} replace the {key} of the rule for {wider}; \
+             repeat that key if {name} needs it"
+        ))
+    }
+
     /// Returns the accounts that may use `endpoint`, if its rule requires a login.
     pub(crate) fn allow_list(&self, endpoint: &EndpointId) -> Option<&AllowList> {
         self.of(endpoint)?.allow_list()
-    }
-
-    /// Returns whether `endpoint` admits no client of a fixed or public port, because such a client
-    /// has neither credentials nor an HTTP request. `tokens` are the ports that require tokens.
-    #[doc(hidden)]
-    pub fn closes_ports(&self, endpoint: &EndpointId, tokens: &[Port]) -> bool {
-        let has_tokens = tokens.contains(&Port::Proxy);
-        let is_closed = |rule: EffectiveRule<'_>| {
-            rule.authentication().is_required(has_tokens) || rule.needs_http()
-        };
-        self.of(endpoint).map_or(has_tokens, is_closed)
     }
 
     /// Returns whether a rule of the file requires a login.

@@ -99,6 +99,13 @@ impl Users {
         Arc::as_ptr(&self.0).addr()
     }
 
+    /// Returns whether `other` has every entry of this list.
+    pub(super) fn is_subset_of(&self, other: &Self) -> bool {
+        let has_hash = |(user, hash)| other.0.hashed.get(user) == Some(hash);
+        self.ptr_eq(other)
+            || self.0.plain.is_subset(&other.0.plain) && self.0.hashed.iter().all(has_hash)
+    }
+
     /// Iterates over the digests and hashes, in an order that depends only on their values.
     pub(super) fn entries(&self) -> impl Iterator<Item = String> {
         let hashed = self.0.hashed.iter().map(|(user, hash)| BASE64.encode(&user.0) + &hash.text);

@@ -65,6 +65,14 @@ impl AllowList {
         }
     }
 
+    /// Returns whether `other` admits every account that this list admits.
+    pub(crate) fn is_subset_of(&self, other: &Self) -> bool {
+        self.emails.iter().all(|email| other.has_email(email))
+            && self.domains.is_subset(&other.domains)
+            && self.groups.is_subset(&other.groups)
+            && self.subjects.is_subset(&other.subjects)
+    }
+
     pub(crate) fn has_group(&self, group: &str, ignores_case: bool) -> bool {
         self.groups.contains(group) || ignores_case && contains_any_case(&self.groups, group)
     }

@@ -75,9 +75,12 @@ pub(super) fn admit(
     now: Option<UnixTime>,
 ) -> Result<Admitted, Denial> {
     let presented = rule.private_link().map(|link| (link, link::take_secrets(link, head)));
-    client_addresses(&head.fields).try_for_each(|client| rule.check_client_address(client))?;
     let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
-    let is_public = rule.has_public_path(head) && !is_tcp();
+    let is_unprotected = rule.protected_paths.excludes(head) && !is_tcp();
+    client_addresses(&head.fields)
+        .filter(|client| !is_unprotected || rule.denies_address(*client))
+        .try_for_each(|client| rule.check_client_address(client))?;
+    let is_public = is_unprotected || rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
     if let Some((link, PresentedSecret::Key(has_key))) = presented {
         return Err(link::exchange_key_for_cookie(link, has_key, &head.fields, now));

@@ -24,6 +24,7 @@ use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::interface::log_event::describe_refusal;
 use crate::interface::resource_limit::ResourceLimit;
+use crate::protocols::checked;
 use crate::protocols::head::{RequestHead, to_string_lossy};
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::rpc::{self, StreamEvent};
@@ -62,7 +63,13 @@ impl CallContext<'_> {
             && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::protocols::resume::is_resume_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX_HEADER).is_none();
+        let needs_declaration = checked::read(&head.fields) == Some(false);
         let allowed = match &listener.access_rule {
+            // The tunnel was registered before a reload withdrew the declaration.
+            _ if needs_declaration && !listener.is_declared => {
+                let refusal = (checked::build_refusal(), BytesMut::new());
+                Err(Denial::Reply(Box::new(refusal), Some(Reason::Forbidden)))
+            }
             Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
             None => Ok(Admitted::default()),
         };
@@ -71,6 +78,7 @@ impl CallContext<'_> {
         let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));
         let mut admitted =
             AdmittedRequest::new(&head, is_tcp, access::client_addresses(&head.fields));
+        admitted.needs_declaration = needs_declaration;
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
         let route =
             Route::new(listener, backend, backend.http2_transport(&head.fields, upgrade.is_some()));

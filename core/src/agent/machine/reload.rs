@@ -58,7 +58,7 @@ impl AgentMachine {
                 || self.calls.has_calls_for_listener(key)
                 || self.services.has_resumable(key)
                 || self.services.has_udp_sessions(key))
-            && self.listeners.update(key, &options)
+            && self.listeners.update(key, &options, self.tunnels.has_seen_level_three())
         {
             self.set_routes(key, &options.routes);
             self.tunnels.update_listener(&mut self.io, key, self.listeners.get(key));
@@ -127,8 +127,11 @@ impl AgentMachine {
         let context = RecheckContext { now: self.io.unix_time(), ..RecheckContext::default() };
         let rule = rule.map(EffectiveRule::from);
         let is_withdrawn = self.listeners.get(key).withdrawn;
+        let is_declared = self.listeners.get(key).is_declared;
         let is_refused = |request: &AdmittedRequest| {
-            is_withdrawn || request.recheck(rule.as_ref(), context).is_err()
+            is_withdrawn
+                || request.needs_declaration && !is_declared
+                || request.recheck(rule.as_ref(), context).is_err()
         };
         self.with_call_context(|services, cx| services.abort_refused(cx, key, &is_refused));
     }

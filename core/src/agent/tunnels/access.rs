@@ -8,13 +8,17 @@ use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::ListenerAccess;
-use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
+use crate::protocols::protection::{
+    AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
+};
 
 /// What the agent knows about who can reach one listener.
 #[derive(Default, Debug)]
 pub(super) struct AccessView {
     local_restrictions: Vec<Restriction>,
     public_paths: Vec<String>,
+    protected_paths: Vec<String>,
+    pub(super) declaration: Option<Declaration>,
     tunnels: Vec<TunnelAccess>,
     /// The nodes of closed tunnels, which gossip may still list.
     former_nodes: Vec<InstanceId>,
@@ -56,7 +60,11 @@ impl AccessView {
         let guarded =
             listener.access_rule.iter().filter(|rule| rule.authentication.is_required(false));
         let public_paths = guarded.flat_map(|rule| &rule.public_paths).map(PathPattern::to_text);
+        let protected_paths =
+            listener.access_rule.iter().flat_map(|rule| rule.protected_paths.patterns());
         Self {
+            protected_paths: protected_paths.map(PathPattern::to_text).collect(),
+            declaration: listener.declaration,
             local_restrictions: own.collect(),
             public_paths: public_paths.collect(),
             link,
@@ -66,7 +74,10 @@ impl AccessView {
 
     /// Adopts the restrictions of a listener that has been updated in place.
     pub(super) fn update(&mut self, listener: &Listener) {
-        let Self { local_restrictions, public_paths, link, .. } = Self::new(listener);
+        let Self { local_restrictions, public_paths, protected_paths, link, .. } =
+            Self::new(listener);
+        self.declaration = listener.declaration;
+        self.protected_paths = protected_paths;
         self.local_restrictions = local_restrictions;
         self.public_paths = public_paths;
         if self.link.as_ref().map(|known| &known.link) != listener.private_link() {
@@ -77,7 +88,7 @@ impl AccessView {
     /// Returns the listener's own restrictions, which nodes show in their status.
     pub(super) fn own_report(&self) -> AccessReport {
         let mut restrictions = self.local_restrictions.clone();
-        if !self.public_paths.is_empty() {
+        if !self.public_paths.is_empty() || !self.protected_paths.is_empty() {
             restrictions.push(Restriction::PublicPaths);
         }
         AccessReport { restrictions, ..AccessReport::default() }
@@ -141,7 +152,8 @@ impl AccessView {
         if applies(&Restriction::Blocked)
             || applies(&Restriction::Private) && applies(&Restriction::Password)
         {
-            restrictions = Vec::from([Restriction::Blocked]);
+            restrictions.retain(|kind| *kind == Restriction::Undeclared);
+            restrictions.insert(0, Restriction::Blocked);
         }
         let is_own = |node: &InstanceId| {
             self.former_nodes.contains(node)
@@ -155,8 +167,17 @@ impl AccessView {
             || tunnels.clone().all(|tunnel| {
                 tunnel.report.as_ref().map_or(tunnel.sends_reports, |report| report.standby)
             });
-        let public_paths = self.public_paths.clone();
-        let access = ListenerAccess { restrictions, complete, shared, standby, public_paths };
+        let access = ListenerAccess {
+            restrictions,
+            complete,
+            shared,
+            standby,
+            takes_over: standby
+                && !self.is_displaced
+                && reports.iter().any(|report| report.standby),
+            public_paths: self.public_paths.clone(),
+            protected_paths: self.protected_paths.clone(),
+        };
         (self.last_reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
     }
 

@@ -75,6 +75,7 @@ pub(super) struct Tunnels {
     prefer_protected_agents: bool,
     machine: Option<u64>,
     has_seen_level_two: bool,
+    has_seen_level_three: bool,
     has_displaced_listener: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
@@ -111,6 +112,7 @@ impl Tunnels {
             prefer_protected_agents: options.prefer_protected_agents,
             machine: options.machine,
             has_seen_level_two: false,
+            has_seen_level_three: false,
             has_displaced_listener: false,
             active_listeners: 0,
             ever_online: false,
@@ -217,6 +219,11 @@ impl Tunnels {
         }
     }
 
+    /// Returns whether any node has announced security level 3.
+    pub(super) const fn has_seen_level_three(&self) -> bool {
+        self.has_seen_level_three
+    }
+
     /// Returns whether any node has announced security level 2.
     pub(super) const fn has_seen_level_two(&self) -> bool {
         self.has_seen_level_two
@@ -318,6 +325,9 @@ impl Tunnels {
     ) {
         let RegistrationGroup { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
         access.protection(self.prefer_protected_agents).write_header(&mut more);
+        if let Some(declaration) = access.declaration {
+            declaration.write_header(&mut more);
+        }
         self.sharing_terms(at).write_headers(&mut more);
         if self.report_access {
             more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
@@ -403,6 +413,8 @@ impl Tunnels {
     ) {
         let is_level_two = answer.get(SECURITY_LEVEL_HEADER).is_some();
         self.has_seen_level_two |= is_level_two;
+        self.has_seen_level_three |=
+            answer.get(SECURITY_LEVEL_HEADER).is_some_and(|level| level != b"2");
         if is_level_two && self.group(at).has_ignored_guard {
             self.uplinks.remove(io, conn);
             return self.reject_registration(io, at, conn, 412, SETTING_IGNORED.into());

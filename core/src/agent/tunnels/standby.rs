@@ -22,7 +22,8 @@ impl Tunnels {
     pub(super) fn sharing_terms(&self, at: RegistrationId) -> SharingTerms {
         let group = self.group(at);
         let protection = group.access.protection(self.prefer_protected_agents);
-        let yields = protection.yields_to(Protection::Password);
+        let yields = protection.yields_to(Protection::Password)
+            || self.has_seen_level_three && protection == Protection::Unspecified;
         let is_displacement_final = yields && group.role != Some(Role::Fallback);
         SharingTerms { machine: self.machine, is_displacement_final }
     }
@@ -41,6 +42,7 @@ impl Tunnels {
         report: AccessReport,
     ) {
         let AccessReport { standby, name_in_use, .. } = report;
+        let has_level_three = self.has_seen_level_three;
         let group = self.group_mut(at);
         let is_current = group.state == ListenerState::Active && !group.access.superseded;
         if is_current && name_in_use && group.role.is_none() {
@@ -48,6 +50,10 @@ impl Tunnels {
             return self.give_up(io, at, NAME_IN_USE);
         }
         group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
+        // At level 3, a fallback takes over only once, because a later protection must last.
+        if has_level_three && !standby {
+            group.role = Some(Role::Primary);
+        }
         group.access.on_access_report(conn, report);
         if is_current && standby && !name_in_use && self.sharing_terms(at).is_displacement_final {
             self.has_displaced_listener = true;

@@ -40,6 +40,25 @@ impl Warnings {
     }
 }
 
+/// An address that a request has made more open or unreachable.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AccessChange {
+    pub address: String,
+    pub endpoint: String,
+    pub before: String,
+    pub after: String,
+    pub opened: bool,
+    pub side_effect: bool,
+    pub warning_code: Option<String>,
+}
+
+impl fmt::Display for AccessChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {} -> {}", self.address, self.before, self.after)
+    }
+}
+
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tenant {

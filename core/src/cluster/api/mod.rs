@@ -4,6 +4,7 @@
 //! missing fields have defaults, unknown fields are ignored, and enumerations accept new values.
 #![allow(missing_docs, reason = "the OpenAPI description documents the fields")]
 
+pub mod access;
 pub mod history;
 pub mod management;
 pub mod problems;

@@ -53,6 +53,7 @@ pub struct Row {
     pub urls: Vec<String>,
     /// `None` for an offline endpoint, and from an older node.
     pub access: Option<Vec<Text>>,
+    pub undeclared: bool,
     pub upstreams: u64,
     pub unavailable: u64,
     pub nodes: Vec<String>,

@@ -32,20 +32,7 @@ impl DomainIndex {
         let new = self.routing_entry_key(host).and_then(|key| self.endpoint(key)).cloned();
         let has_reached = DnsStatus::allows_certificate(records, host);
         registry.verified_domains.set(host, new.clone().filter(|_| has_reached));
-        let old = registry.domains.get(host).cloned();
-        if old == new {
-            return;
-        }
-        if let Some(old) = &old {
-            edit_hosts(registry, old, |hosts| hosts.retain(|own| own != host));
-        }
-        if let Some(new) = &new {
-            edit_hosts(registry, new, |hosts| hosts.push(host.into()));
-        }
-        if let Some(parent) = host.strip_prefix("*.") {
-            registry.wildcards.set(parent, new.clone());
-        }
-        registry.domains.set(host, new);
+        registry.set_domain(host, new.as_ref());
     }
 
     /// Removes and returns a key whose need for DNS checks may have changed.
@@ -105,12 +92,4 @@ impl DomainIndex {
         }
         self.changed_keys.insert(key.into());
     }
-}
-
-fn edit_hosts(registry: &mut Registry, endpoint: &EndpointId, edit: impl FnOnce(&mut Vec<String>)) {
-    let mut hosts =
-        registry.domains_by_endpoint.get(endpoint.as_str()).cloned().unwrap_or_default();
-    edit(&mut hosts);
-    hosts.sort();
-    registry.domains_by_endpoint.set(endpoint.as_str(), (!hosts.is_empty()).then_some(hosts));
 }

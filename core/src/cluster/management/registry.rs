@@ -174,6 +174,24 @@ impl Registry {
         })
     }
 
+    /// Sets the endpoint of a custom domain or wildcard, or removes the name.
+    pub(crate) fn set_domain(&mut self, host: &str, new: Option<&EndpointId>) {
+        let old = self.domains.get(host).cloned();
+        if old.as_ref() == new {
+            return;
+        }
+        if let Some(old) = &old {
+            edit_hosts(self, old, |hosts| hosts.retain(|own| own != host));
+        }
+        if let Some(new) = new {
+            edit_hosts(self, new, |hosts| hosts.push(host.into()));
+        }
+        if let Some(parent) = host.strip_prefix("*.") {
+            self.wildcards.set(parent, new.cloned());
+        }
+        self.domains.set(host, new.cloned());
+    }
+
     /// Returns a number that grows whenever the connections of a public port must end.
     pub(crate) fn last_disconnection(&self, port: u16) -> u64 {
         if self.port_disconnections.is_empty() {
@@ -194,6 +212,14 @@ impl PlainNames for Registry {
         let name = owning_tenant(endpoint);
         !endpoint.contains('.') && !name.contains(['*', '~']) && self.tenant(name).is_none()
     }
+}
+
+fn edit_hosts(registry: &mut Registry, endpoint: &EndpointId, edit: impl FnOnce(&mut Vec<String>)) {
+    let mut hosts =
+        registry.domains_by_endpoint.get(endpoint.as_str()).cloned().unwrap_or_default();
+    edit(&mut hosts);
+    hosts.sort();
+    registry.domains_by_endpoint.set(endpoint.as_str(), (!hosts.is_empty()).then_some(hosts));
 }
 
 /// Returns a form of a plain name that fits into a directory entry together with a tenant's name.

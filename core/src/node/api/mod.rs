@@ -2,6 +2,7 @@
 //! the managed objects.
 
 pub(crate) mod admin;
+pub(super) mod audience;
 pub(crate) mod cluster_query;
 pub(crate) mod domains;
 pub(crate) mod management;

@@ -277,6 +277,8 @@ pub(in crate::node) enum Action {
     LinkDown(InstanceId, Option<DisconnectReason>),
     /// This limit has refused or dropped something, for this endpoint if it is known.
     LimitReached(ResourceLimit, Option<EndpointId>),
+    /// This peer has passed the allowlist of this endpoint with a request that it has forwarded.
+    UntrustedProxy(Box<(EndpointId, IpAddr)>),
     /// Log this event about a malformed request, unless there are too many.
     LogMalformed(Box<crate::interface::event::Event>),
     /// Emit this event.

@@ -4,15 +4,19 @@
 use super::confirmations::{Confirmed, EnforcedSerials, Outcome};
 use super::membership::Purpose;
 use super::pushes::{self, Audience, PUSH_TIMEOUT, PUSHES_SINCE};
+use super::routing::Routing;
 use super::{ControlPlane, revocations, write_lock};
+use crate::access::endpoints::Rules;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::management::AuditEntry;
 use crate::cluster::records::{Input, Kind, Page, Push, Record, WriteLockRequest};
+use crate::interface::event::Event;
 use crate::node::api::admin::{Edit, Operation, Request, Response};
-use crate::node::api::management::{Context, WRITE_LOCK_SINCE, ports};
-use crate::node::api::node_view::EffectiveAccess;
+use crate::node::api::audience::{Comparison, EffectiveAccess};
+use crate::node::api::management::{Context, WRITE_LOCK_SINCE, access_review, ports};
+use crate::routing::TenantFilter;
 
 impl ControlPlane {
     /// Asks for the write lock, runs the changes that have waited for it, and grants it to other
@@ -72,8 +76,14 @@ impl ControlPlane {
         };
         let clocks = cluster.clocks();
         let routes = self.routing.routes();
-        let access =
-            EffectiveAccess::new(&self.config, &self.snapshot, routes, self.routing.agents());
+        let access = EffectiveAccess {
+            config: &self.config,
+            snapshot: &self.snapshot,
+            routes: self.routing.routes(),
+            agents: self.routing.agents(),
+            history: self.recorder.history(),
+        };
+        let before = (!command.is_read()).then(|| management.registry().clone());
         let node = Context {
             now,
             config: &self.config,
@@ -82,7 +92,7 @@ impl ControlPlane {
             peers: cluster.peers,
             routes,
             history: self.recorder.history(),
-            is_private: &|key| access.has_protected_agent(key),
+            access,
             revocations: self.revocations.active(),
             is_joining: self.lifecycle.is_joining(),
             oldest_version: cluster.oldest_version(),
@@ -95,12 +105,46 @@ impl ControlPlane {
             has_clock_skew: clocks.skews().next().is_some(),
             invites: self.config.invites.as_deref(),
         };
-        if let Some((output, records)) =
-            management.run((request, command), &node, &mut self.records)
-        {
-            self.await_confirmation(request, Outcome::Object(output), records);
-        }
+        let result = management.run((request, command), &node, &mut self.records);
         self.pump_records();
+        let Some((mut output, records)) = result else { return };
+        if let Some((before, management)) = before.zip(self.management.as_ref()) {
+            let after = management.registry();
+            access_review::report(&mut output, self.access(), &request.caller, &before, after);
+        }
+        self.await_confirmation(request, Outcome::Object(output), records);
+        self.pump_records();
+    }
+
+    /// Applies a new version of the endpoints file, and logs how it changes access.
+    pub(super) fn set_file_rules(&mut self, rules: Arc<Rules>) {
+        let before = Arc::clone(&self.snapshot);
+        self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
+        self.update_routing(Routing::on_file_rules_changed);
+        let visible = TenantFilter::ALL;
+        let changes =
+            Comparison { after: self.access(), before: &before, stated: &before, visible }
+                .of_file();
+        if changes.total > 0 {
+            let listed = changes.listed.iter();
+            self.io.emit(Event::AudiencesChanged {
+                is_major: listed
+                    .clone()
+                    .any(|change| !change.after.starts_with(&format!("{} (", change.before))),
+                changes: listed.map(ToString::to_string).collect(),
+                total: changes.total,
+            });
+        }
+    }
+
+    fn access(&self) -> EffectiveAccess<'_> {
+        EffectiveAccess {
+            config: &self.config,
+            snapshot: &self.snapshot,
+            routes: self.routing.routes(),
+            agents: self.routing.agents(),
+            history: self.recorder.history(),
+        }
     }
 
     /// Makes an operator's change to the revocations, and responds once it is in effect.

@@ -3,7 +3,7 @@
 use super::lifecycle::Lifecycle;
 use super::limits::Limiter;
 use super::membership::Event;
-use super::routing::{Routing, Signal};
+use super::routing::Signal;
 use super::{ControlPlane, departures, history, restart, revocations};
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -35,7 +35,9 @@ impl ControlPlane {
                 });
             }
             ToControlPlane::AgentRestricted(target, restrictions) => {
-                self.routing.on_agent_restricted(target, restrictions);
+                self.update_routing(|routing, cx| {
+                    routing.on_agent_restricted(cx, target, restrictions)
+                });
             }
             ToControlPlane::AgentDeclared(target, declaration) => {
                 self.routing.on_agent_declared(target, declaration);
@@ -95,10 +97,7 @@ impl ControlPlane {
             ToControlPlane::DomainLookedUp(id, answer) => self.on_domain_lookup(id, &answer),
             // Programs that use the released API send the same rules once per worker.
             ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
-            ToControlPlane::Rules(rules) => {
-                self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
-                self.update_routing(Routing::on_file_rules_changed);
-            }
+            ToControlPlane::Rules(rules) => self.set_file_rules(rules),
             ToControlPlane::ErrorPage(page) => {
                 self.publish_snapshot(|snapshot| snapshot.error_page = page);
             }
@@ -234,6 +233,9 @@ impl ControlPlane {
             }
             DirectoryEntry::Protection(key, level) => {
                 self.update_routing(|routing, cx| routing.on_peer_protection(cx, key, node, level));
+            }
+            DirectoryEntry::Declaration(key, declaration) => {
+                self.routing.on_peer_declaration(key, node, declaration);
             }
             DirectoryEntry::PlainName(tenant, name, is_set) => {
                 self.limiter.on_peer_plain_name(node, &tenant, &name, is_set);

@@ -33,7 +33,7 @@ use crate::node::api::domains::DomainRecords;
 use crate::node::model::login;
 use crate::node::model::snapshot::Snapshot;
 use crate::protocols::head::RequestHead;
-use crate::protocols::protection::{AccessReport, Protection, SharingTerms};
+use crate::protocols::protection::{AccessReport, Declaration, Protection, SharingTerms};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
@@ -59,6 +59,7 @@ pub struct CallId {
 pub struct AgentDeclaration {
     pub(super) key: RouteKey,
     pub(super) protection: Protection,
+    pub(super) audience: Option<Declaration>,
     /// The agent's own restrictions, as the bits of its latest ACCESS frame.
     pub(super) restrictions: u16,
     pub(super) sharing: SharingTerms,

@@ -18,11 +18,11 @@ use crate::node::model::certificates::Row;
 use crate::node::model::status::BuildInfo;
 use crate::node::model::status::Renderer;
 use crate::node::model::stored_state::StoredState;
-use crate::protocols::head::Fields;
+use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::{rpc, udp};
 use crate::proxy::error_page::ErrorPage;
 use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
-use crate::routing::{EndpointId, HEADER, Peers, PublicUrl};
+use crate::routing::{EndpointId, HEADER, Peers, Protocol, PublicUrl, RouteKey};
 use ipnet::IpNet;
 
 /// The configuration of a node. Create all state machines of one node from the same value.
@@ -46,7 +46,7 @@ pub struct NodeConfig {
     /// list, the node starts a new cluster.
     pub seeds: Vec<(String, u16)>,
     /// Whether the node finishes if it finds no seed in time. With `false`, the default, it keeps
-    /// trying. Meanwhile it serves alone, unless it has no stored state at [`SecurityLevel::Two`].
+    /// trying. Meanwhile it serves alone, unless it has no stored state above security level 1.
     pub abort_if_join_fails: bool,
     /// Confirms that only the cluster's nodes can use the TCP connections of the gossip port: either
     /// the driver authenticates and encrypts them, or the network is trusted. With `false`, the
@@ -54,7 +54,7 @@ pub struct NodeConfig {
     pub gossip_port_is_secured: bool,
 
     /// Which safe defaults and refusals apply. The default is [`SecurityLevel::One`], and
-    /// [`SecurityLevel::Two`] is recommended. Use the same level on all nodes of a cluster.
+    /// [`SecurityLevel::Three`] is recommended. Use the same level on all nodes of a cluster.
     pub security_level: SecurityLevel,
     /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
     /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
@@ -388,13 +388,39 @@ impl NodeConfig {
     pub(crate) fn level_requires_tcp_token(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
         self.security_level >= SecurityLevel::Two
             && !self.token_ports.contains(&Port::Proxy)
-            && rule.is_none_or(|rule| !rule.authenticating_rule().states_access())
+            && rule.is_none_or(|rule| !rule.states_access())
+    }
+
+    /// Returns whether only an agent's declaration can grant an HTTP request that has passed the
+    /// checks of `rule`. Without a `head`, the result holds for all paths without an exemption.
+    pub(crate) fn requires_grant(
+        &self,
+        rule: Option<&EffectiveRule<'_>>,
+        head: Option<&RequestHead>,
+    ) -> bool {
+        self.security_level >= SecurityLevel::Three
+            && !self.checks_every_client()
+            && !rule.is_some_and(|rule| rule.grants(head))
+    }
+
+    /// Returns whether the proxy port requires a token or a certificate, unless a rule lifts that.
+    pub(crate) fn checks_every_client(&self) -> bool {
+        self.proxy_requires_certificate || self.token_ports.contains(&Port::Proxy)
+    }
+
+    /// Returns whether the configuration gives a TCP or UDP endpoint a port.
+    pub(in crate::node) fn has_fixed_port(&self, key: &RouteKey) -> bool {
+        match key.protocol {
+            Protocol::Http => false,
+            Protocol::Tcp => self.fixed_ports.iter().any(|(_, id)| *id == key.id),
+            Protocol::Udp => self.udp_endpoints.contains(&key.id),
+        }
     }
 }
 
 /// Selects what a node does where a mistake and a deliberate use are the same input.
 ///
-/// A higher level adds defaults and refusals. Stored rules mean the same at every level.
+/// A higher level adds defaults and refusals. Level 3 also changes how some rules combine.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum SecurityLevel {
@@ -403,6 +429,8 @@ pub enum SecurityLevel {
     One,
     /// Assumes the mistake, and requires an explicit request for the deliberate use.
     Two,
+    /// Like [`Two`](Self::Two), and an endpoint is closed unless it is protected or declared public.
+    Three,
 }
 
 impl SecurityLevel {
@@ -411,7 +439,23 @@ impl SecurityLevel {
         match self {
             Self::One => "One",
             Self::Two => "Two",
+            Self::Three => "Three",
         }
+    }
+
+    /// Returns the level as it is written in the configuration and in headers.
+    pub(in crate::node) const fn number(self) -> &'static [u8] {
+        match self {
+            Self::One => b"1",
+            Self::Two => b"2",
+            Self::Three => b"3",
+        }
+    }
+
+    /// Returns the part of an endpoint's rules that applies to TCP and UDP.
+    #[doc(hidden)]
+    pub fn raw_rule(self, rule: Option<EffectiveRule<'_>>) -> Option<EffectiveRule<'_>> {
+        if self < Self::Three { rule } else { Some(rule?.without_credentials_of_patterns()) }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::cluster::records::Summary;
-use crate::protocols::protection::Protection;
+use crate::protocols::protection::{Declaration, Protection};
 use crate::routing::{AgentDistance, Protocol, RouteKey, ShortKey};
 
 /// A change to one entry of a node's directory. `None` and `false` remove the entry.
@@ -24,6 +24,8 @@ pub enum DirectoryEntry {
     AgentDistance(ShortKey, AgentDistance),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
     Protection(ShortKey, Option<Protection>),
+    /// The widest declaration among the agents of those tunnels (`spec/protection.md`).
+    Declaration(ShortKey, Option<Declaration>),
     /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
     PlainName(Arc<str>, String, bool),
     /// A machine serves a generated name through this node (`spec/precedence.md`).
@@ -87,6 +89,10 @@ impl DirectoryEntry {
                 name(&[PROTECTION_PREFIX, key.0.as_str()]),
                 encode_as_weight(&PROTECTION_LEVELS, level),
             ),
+            Self::Declaration(key, declaration) => (
+                name(&[DECLARATION_PREFIX, key.0.as_str()]),
+                encode_as_weight(&DECLARATIONS, declaration),
+            ),
             Self::PlainName(tenant, endpoint, is_set) => {
                 (name(&[PLAIN_NAME_PREFIX, &tenant, ".", &endpoint]), is_set.into())
             }
@@ -122,6 +128,10 @@ impl DirectoryEntry {
             Self::AgentDistance(key, AgentDistance(weight.into()))
         } else if let Some(key) = after(PROTECTION_PREFIX) {
             Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
+        } else if let Some(key) = after(DECLARATION_PREFIX) {
+            // An unknown declaration may be as wide as any.
+            let read = |at| DECLARATIONS.get(at).copied().unwrap_or(Declaration::Public);
+            Self::Declaration(key, index.map(read))
         } else if let Some(rest) = name.strip_prefix(PLAIN_NAME_PREFIX) {
             let (tenant, endpoint) = rest.split_once('.')?;
             Self::PlainName(tenant.into(), endpoint.into(), weight > 0)
@@ -156,6 +166,7 @@ const AVAILABLE_PREFIX: &str = "~up.";
 const RESPONSIVE_PREFIX: &str = "~ok.";
 const DISTANCE_PREFIX: &str = "~ms.";
 const PROTECTION_PREFIX: &str = "~pw.";
+const DECLARATION_PREFIX: &str = "~to.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
 const RECORDS_PREFIX: &str = "~records.";
@@ -167,6 +178,7 @@ const STAGES: [BootstrapStage; 3] =
 /// Nodes before 0.1.5 read the last as no entry.
 const PROTECTION_LEVELS: [Protection; 4] =
     [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
+const DECLARATIONS: [Declaration; 2] = [Declaration::Networks, Declaration::Public];
 const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
 
 #[cfg(test)]

@@ -156,14 +156,8 @@ impl Snapshot {
 
     /// Returns whether clients can reach an endpoint without HTTP: by a port or TLS passthrough.
     pub(in crate::node) fn has_direct_way(&self, key: &RouteKey, config: &NodeConfig) -> bool {
-        let is_configured = match key.protocol {
-            Protocol::Http => return false,
-            Protocol::Tcp => {
-                self.rules.is_passthrough(&key.id)
-                    || config.fixed_ports.iter().any(|(_, id)| *id == key.id)
-            }
-            Protocol::Udp => config.udp_endpoints.contains(&key.id),
-        };
-        is_configured || self.registry.ports_of(key).next().is_some()
+        key.protocol == Protocol::Tcp && self.rules.is_passthrough(&key.id)
+            || config.has_fixed_port(key)
+            || self.registry.ports_of(key).next().is_some()
     }
 }

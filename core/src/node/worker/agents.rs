@@ -264,7 +264,7 @@ impl Worker {
         {
             let other = dial.conn;
             let token = token.as_ref().map(|(token, _)| token);
-            let headers = shortcuts::splice_headers(shortcut, origin.protection, peer, token);
+            let headers = shortcuts::splice_headers(shortcut, &origin, peer, token);
             let handshake = dial.tunnel_handshake(&self.io, &key, &headers);
             let limits = || Arc::clone(&self.io.config.limits);
             let half = SpliceHalf::for_node(now, conn, handshake, limits());

@@ -82,6 +82,16 @@ impl WorkerView for View<'_> {
         self.reporter.limit_hits()
     }
 
+    fn untrusted_proxies(&self) -> Vec<(&EndpointId, IpAddr)> {
+        let is_allowed = |(endpoint, proxy): &(&EndpointId, IpAddr)| {
+            let rule = self.io.snapshot.rules.of(endpoint);
+            rule.is_some_and(|rule| {
+                rule.has_allowlist() && rule.check_client_address(Some(*proxy)).is_ok()
+            })
+        };
+        self.reporter.untrusted_proxies(self.io.now()).filter(is_allowed).collect()
+    }
+
     fn endpoints_with_old_key(&self, most: usize) -> Vec<&EndpointId> {
         let credentials = self.serving_agents().filter_map(AgentConnection::credentials);
         let old = credentials.filter(|(_, _, access)| access.principal().has_old_key);

@@ -232,6 +232,9 @@ pub(crate) const RESUME_HEADER: &str = "x-pico-resume";
 /// The header in which an attempt to resume states how long its agent has been silent.
 pub(crate) const SILENCE_HEADER: &str = "x-pico-silence";
 
+/// The header that states whether the entry node has checked a call (`spec/protection.md`).
+pub(crate) const CHECKED_HEADER: &str = "x-pico-checked";
+
 /// The header that names the entry node of a UDP flow (`spec/udp.md`).
 pub(crate) const ENTRY_HEADER: &str = "x-pico-entry";
 /// The header with which a UDP flow asks only for an existing session.
@@ -251,6 +254,7 @@ pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
         IDENTITY_HEADER,
         ENTRY_HEADER,
         SESSION_HEADER,
+        CHECKED_HEADER,
     ]
     .iter()
     .any(|known| is(name, known.as_bytes()))

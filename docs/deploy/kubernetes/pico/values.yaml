@@ -22,7 +22,7 @@ server:
   # Configuration for `pico server` (spec/configuration.md). Write dotted keys as nested maps.
   # `helm install` sets cluster.name to RELEASE.NAMESPACE, and upgrades keep the name. With
   # `helm template` or Argo CD, the name is `pico` unless you set it here.
-  # For a new installation, set `security-level: 2` (docs/security-levels.md).
+  # For a new installation, set `security-level: 3` (docs/security-levels.md).
   config: {}
   # For each port, a list of rules that accept tokens from identity providers (docs/tokens.md).
   tokenRules:
@@ -91,7 +91,8 @@ server:
 
 agent:
   # The services to expose, each with an `endpoint` ID and the service's `addr`. If the list is
-  # empty, no agent is installed.
+  # empty, no agent is installed. At security level 3, a listener also needs
+  # `access: { public: true }`, a protection or an endpoint rule.
   listeners: []
   replicas: 2
   # Configuration for `pico agent start`. connect.url defaults to the server of this Helm release,

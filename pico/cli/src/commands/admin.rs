@@ -45,6 +45,8 @@ pub(super) struct Session {
     credentials: Credentials,
     /// What to do if the port is unreachable.
     unreachable_hint: String,
+    /// Whether the user accepts in advance that a request widens access as a side effect.
+    pub(super) is_confirmed: bool,
 }
 
 /// An error response of a node.
@@ -53,6 +55,12 @@ pub(super) struct Session {
 struct ErrorResponse {
     code: String,
     message: String,
+    body: Vec<u8>,
+}
+
+/// Returns the JSON of an error that a node has sent.
+pub(super) fn error_body(error: &io::Error) -> Option<serde_json::Value> {
+    serde_json::from_slice(&error.get_ref()?.downcast_ref::<ErrorResponse>()?.body).ok()
 }
 
 /// Returns the `code` of an error that a node has sent.
@@ -136,6 +144,7 @@ impl Session {
             path_prefix: prefix,
             credentials: target.credentials,
             unreachable_hint: hint,
+            is_confirmed: false,
         })
     }
 
@@ -230,7 +239,7 @@ impl Session {
                 for warning in serde_json::from_slice::<Warnings>(&body).unwrap_or_default().texts {
                     message.extend(["\nwarning: ", &escape(&warning)]);
                 }
-                io::Error::new(kind, ErrorResponse { code: (*code).to_owned(), message })
+                io::Error::new(kind, ErrorResponse { code: (*code).to_owned(), message, body })
             }
             Err(_) => self.request_error(&format!(
                 "unexpected response with status {status}; check that --url points to an admin port"

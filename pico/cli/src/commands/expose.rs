@@ -136,12 +136,17 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
 
 /// Defines the short forms of `service.access` keys.
 fn access_flags(protocol: &str) -> Vec<Arg> {
+    // The configuration explains why the flag does not open a TCP or UDP endpoint.
+    let public = flag(PUBLIC_ARG, "Allow anyone, which security level 3 otherwise refuses")
+        .hide(protocol != HTTP);
     if protocol == UDP {
-        return Vec::new();
+        return vec![public];
     } else if protocol == TCP {
-        return vec![flag(PRIVATE_ARG, "Allow only clients that are logged in as the same user")];
+        let help = "Allow only clients that are logged in as the same user";
+        return vec![public, flag(PRIVATE_ARG, help)];
     }
     vec![
+        public,
         flag(PRIVATE_ARG, "Print a link, and allow only clients that have opened it"),
         option(
             ALLOW_ARG,
@@ -156,6 +161,10 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
         )
         .alias("public-path")
         .action(ArgAction::Append),
+        option(PROTECTED_PATHS_ARG, "PATH,...", "Protect only these paths, as in '/admin/*'")
+            .alias("protected-path")
+            .hide_short_help(true)
+            .action(ArgAction::Append),
         option(LINK_LIFETIME_ARG, "DURATION", "Time after which the link expires [default: 24h]")
             .hide_short_help(true),
         option(
@@ -179,7 +188,12 @@ fn apply_access_flags(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Re
         }
         agent.set_access(PRIVATE_ARG, ["true"].into_iter()).map_err(Refusal)?;
     }
-    for key in [ALLOW_ARG, PUBLIC_PATHS_ARG, LINK_LIFETIME_ARG, CORS_PREFLIGHT_ARG] {
+    if matches!(matches.try_get_one::<bool>(PUBLIC_ARG), Ok(Some(true))) {
+        agent.set_access(PUBLIC_ARG, ["true"].into_iter()).map_err(Refusal)?;
+    }
+    for key in
+        [ALLOW_ARG, PUBLIC_PATHS_ARG, PROTECTED_PATHS_ARG, LINK_LIFETIME_ARG, CORS_PREFLIGHT_ARG]
+    {
         if let Ok(Some(values)) = matches.try_get_many::<String>(key) {
             let set = agent.set_access(key, values.map(String::as_str));
             set.map_err(|why| Refusal(format!("--{key}: {why}")))?;
@@ -214,6 +228,10 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
         ROUTE_ARG | SPA_ARG if has(PRIVATE_ARG) => Some("--route and --spa apply only to HTTP"),
         CORS_PREFLIGHT_ARG if has(PRIVATE_ARG) => Some("--cors-preflight applies only to HTTP"),
         PUBLIC_PATHS_ARG if has(PRIVATE_ARG) => Some("--public-paths applies only to HTTP"),
+        PROTECTED_PATHS_ARG if has(PRIVATE_ARG) => Some("--protected-paths applies only to HTTP"),
+        PUBLIC_ARG if command.get_name() == START_COMMAND => {
+            Some("set access.public: true for each listener in the file that anyone may use")
+        }
         BASIC_AUTH_ARG if has(PRIVATE_ARG) => Some(
             "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",
         ),
@@ -390,6 +408,8 @@ const ENDPOINT_ARG: &str = "endpoint";
 const JSON_ARG: &str = "json";
 const LINK_LIFETIME_ARG: &str = "link-lifetime";
 const PRIVATE_ARG: &str = "private";
+const PROTECTED_PATHS_ARG: &str = "protected-paths";
+const PUBLIC_ARG: &str = "public";
 const PUBLIC_PATHS_ARG: &str = "public-paths";
 const QUIET_ARG: &str = "quiet";
 const ROUTE_ARG: &str = "route";
@@ -410,7 +430,8 @@ This is a short form of pico agent, and accepts the same configuration keys.";
 
 const SHORT_HTTP_EXAMPLES: &str = "\
 Examples:
-  pico http 3000
+  pico http 3000 --private
+  pico http 3000 --public
   pico http 3000 --name shop --basic-auth guest:s3cret
   pico http ./public
   pico http 3000 --request-header 'X-Api-Key: abc' --response-header 'X-Robots-Tag: noindex'

@@ -112,7 +112,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         }
         // A running node that fails, as with a full disk, is no reason for a weaker invite.
         Err(why)
-            if error_code(&why).is_some() && node.config_value("security-level") == Some("2") =>
+            if error_code(&why).is_some()
+                && node.config_value("security-level").is_some_and(|level| level != "1") =>
         {
             let why = format!(
                 "no invite was printed, but the tenant may exist now; the node reported: {why}"

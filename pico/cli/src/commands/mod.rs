@@ -374,7 +374,7 @@ const NON_BREAKING_SPACE_HINT: &str =
 /// The end of the man page.
 const EXAMPLES: &str = "\
 Examples:
-  pico init example.com --security-level 2 && pico server --config pico.yaml
+  pico init example.com --security-level 3 && pico server --config pico.yaml
       Set up and run a server with automatic HTTPS
   pico invite alice
       On the server, print the line with which Alice logs in

@@ -17,6 +17,7 @@ use pico_core::internal::index::PatternIndex;
 use pico_core::internal::rules::{
     AccessMode, Inheritance, InvalidRule, KEYS, Key, NetworkSet, RuleKeys, clean,
 };
+use pico_core::node::SecurityLevel;
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
@@ -67,6 +68,7 @@ impl EndpointsFile {
     pub(crate) fn open(
         file: PathBuf,
         requires_tokens: bool,
+        level: SecurityLevel,
         broken_lists: BrokenLists,
     ) -> Result<Arc<Self>, Vec<String>> {
         let path = file.clone();
@@ -76,7 +78,7 @@ impl EndpointsFile {
             let is_startup = is_startup.swap(false, Ordering::Relaxed);
             let broken_lists = if is_startup { broken_lists } else { BrokenLists::Fail };
             let text = read_reloadable(&file).map_err(|why| vec![why])?;
-            parse(&file, &text, requires_tokens, broken_lists).map(Arc::new)
+            parse(&file, &text, requires_tokens, level, broken_lists).map(Arc::new)
         };
         let parsed = Reloadable::open(vec![path.clone()], make)?;
         let mut users = BTreeMap::new();
@@ -303,6 +305,7 @@ fn parse(
     file: &Path,
     text: &str,
     requires_tokens: bool,
+    level: SecurityLevel,
     broken_lists: BrokenLists,
 ) -> Result<Parsed, Vec<String>> {
     let mut parsed = Parsed::default();
@@ -327,6 +330,7 @@ fn parse(
             );
             flaws.add(line, why);
         }
+        let inherits_by_level = level >= SecurityLevel::Three && !value.0.contains_key("inherit");
         let denylist = value.0.remove(DENY_FILE);
         let Some((mut rule, users)) = value.validate(file, endpoint, requires_tokens, &mut flaws)
         else {
@@ -336,7 +340,8 @@ fn parse(
             rule.inheritance = Inheritance::Implied;
         } else if rule.inheritance != Inheritance::Stated {
             // In a file, even a key with its default value makes a rule more than a denylist.
-            rule.inheritance = Inheritance::Off;
+            rule.inheritance =
+                if inherits_by_level { Inheritance::ByLevel } else { Inheritance::Off };
             index.push(&rule.endpoint);
             patterns.push(rule.endpoint.clone());
         }
@@ -468,7 +473,7 @@ mod tests {
     use pico_core::routing::PublicUrl;
 
     fn parsed(text: &str) -> Result<Rules, String> {
-        let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail)
+        let parsed = parse(Path::new("/e.yaml"), text, true, SecurityLevel::One, BrokenLists::Fail)
             .map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.build_rules(&BTreeMap::new()))
     }
@@ -538,8 +543,14 @@ mod tests {
             assert!(why.starts_with(&format!("/e.yaml:{told}")), "{rule}: {why}");
             assert_eq!(why.lines().count(), 1, "{why}");
         }
-        let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false, BrokenLists::Fail)
-            .unwrap_err();
+        let why = parse(
+            Path::new("e"),
+            "- endpoint: a\n  access: token",
+            false,
+            SecurityLevel::One,
+            BrokenLists::Fail,
+        )
+        .unwrap_err();
         assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
     }
 
@@ -550,8 +561,14 @@ mod tests {
             ("endpoint: a, paths: [/a, '/users/:id'], methods: ALL", 2),
             ("endpoint: a, allow: ['group:a,b', 'group:cn=a,ou=b', a@a..com]", 2),
         ] {
-            let parsed =
-                parse(Path::new("e"), &format!("- {{{rule}}}"), true, BrokenLists::Fail).unwrap();
+            let parsed = parse(
+                Path::new("e"),
+                &format!("- {{{rule}}}"),
+                true,
+                SecurityLevel::One,
+                BrokenLists::Fail,
+            )
+            .unwrap();
             assert_eq!(parsed.warnings.len(), warnings, "{:?}", parsed.warnings);
         }
     }

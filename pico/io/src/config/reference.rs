@@ -185,7 +185,7 @@ profile](profiles.md#selecting-the-server).
 A `PICO_*` variable that no command reads and that the file does not expand causes a warning if \
 its name resembles a setting, or has a word such as `AUTH` or `PASSWORD`.
 
-At [security level 2](protection.md#empty-and-misspelled-settings), empty values and misspelled \
+From [security level 2](protection.md#empty-and-misspelled-settings) on, empty values and misspelled \
 security settings are errors.
 
 A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \

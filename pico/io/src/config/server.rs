@@ -275,7 +275,12 @@ impl Server {
         }
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.tokens.contains(&Port::Proxy);
-            let opened = EndpointsFile::open(file, requires_tokens, broken_lists);
+            let opened = EndpointsFile::open(
+                file,
+                requires_tokens,
+                self.options.security_level,
+                broken_lists,
+            );
             self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
             self.node.endpoints = self
                 .endpoints

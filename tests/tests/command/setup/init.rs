@@ -221,8 +221,8 @@ fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
     for (answers, code, level) in [
         ("\n\n", 2, None),
         ("\nno\n", 2, None),
-        ("nobody\nme@example.com\nY\n\n", 0, Some("2")),
-        ("me@example.com\ny\n3\n1\n", 0, Some("1")),
+        ("nobody\nme@example.com\nY\n\n", 0, Some("3")),
+        ("me@example.com\ny\n4\n1\n", 0, Some("1")),
     ] {
         let machine = Machine::new(on, "init-terminal");
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC);

@@ -124,7 +124,7 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let keys = ["access", "allow", "public-paths", "cors-preflight"].map(|key| &rule[key]);
     assert_eq!(json!(keys), json!(["login", ["*@x.org", "group:ops"], null, true]));
     assert!(rule["warnings"].to_string().contains("login.issuer"));
-    assert!(host.run("rule set acme-api --unset allow").err.contains("is public"));
+    assert!(host.run("rule set acme-api --unset allow").err.contains("login + some networks ->"));
     assert!(host.json("rule show acme-api")["access"].is_null());
 }
 

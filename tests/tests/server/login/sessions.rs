@@ -101,7 +101,7 @@ fn shared_cache_may_not_store_a_response_to_a_session() {
     let mut world = logged_in();
     for (host, sent, received) in [
         (APP, "public, max-age=60", "private, max-age=60"),
-        (APP, "no-store", "no-store"),
+        (APP, "no-store", "private, no-store"),
         (DEV, "public", "public"),
     ] {
         let call = world.call(&format!("GET https://{host}/"), NAVIGATE);

@@ -150,6 +150,11 @@ impl History {
         all.filter(|(_, summary)| !summary.addresses.is_empty()).map(|(endpoint, _)| endpoint)
     }
 
+    /// Returns whether an endpoint has had a tunnel.
+    pub(crate) fn has_served(&self, id: &EndpointId) -> bool {
+        self.store.summary(id).is_some_and(|(_, summary)| !summary.addresses.is_empty())
+    }
+
     pub(crate) const fn view<'a>(&'a self, tenant: TenantFilter<'a>) -> View<'a> {
         View { history: self, tenant }
     }

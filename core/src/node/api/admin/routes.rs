@@ -11,6 +11,7 @@ use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::parse_certificate_name;
 use crate::cluster::gossip::NodeId;
 use crate::node::api::admin::Edit;
+use crate::node::api::audience::ExplainQuery;
 use crate::node::api::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
     percent_decoded,
@@ -52,6 +53,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/status/gossip", |to| parse_status_query(to, |_| Ok(Query::Gossip))),
     ("GET", "/status/revocations", |to| parse_list(to, Query::Revocations, is_revocation_cursor)),
     ("GET", "/status/problems", parse_cluster_query::<Problems>),
+    ("GET", "/status/access", parse_cluster_query::<ExplainQuery>),
     ("GET", "/status/cluster", parse_cluster_query::<overview::Overview>),
     ("GET", "/status/certificates", parse_cluster_query::<certificates::CertificatesQuery>),
     ("GET", "/status/agents", parse_cluster_query::<history::AgentsQuery>),

@@ -16,6 +16,7 @@ const TENANT_ROUTES: &[(&str, &str)] = &[
     ("GET", "/status/endpoints/*"),
     ("GET", "/status/tunnels"),
     ("GET", "/status/problems"),
+    ("GET", "/status/access"),
     ("GET", "/status/agents"),
     ("GET", "/status/offline"),
     ("GET", "/status/history"),

@@ -26,6 +26,9 @@ pub(crate) trait WorkerView {
 
     fn limit_hits(&self) -> &LimitHits;
 
+    /// Returns the endpoints whose allowlist admits a proxy that is not trusted, with its address.
+    fn untrusted_proxies(&self) -> Vec<(&EndpointId, IpAddr)>;
+
     /// Returns the endpoints of up to `most` tunnels whose token has an old key.
     fn endpoints_with_old_key(&self, most: usize) -> Vec<&EndpointId>;
 

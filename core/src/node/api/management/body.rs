@@ -154,5 +154,13 @@ fn merge_patch(target: &mut Map<String, Value>, key: String, patch: Value) {
 }
 
 /// The read-only fields of all objects.
-const READ_ONLY_FIELDS: [&str; 5] = ["created", "updated", "etag", "warnings", "warning_codes"];
+const READ_ONLY_FIELDS: [&str; 7] = [
+    "created",
+    "updated",
+    "etag",
+    "warnings",
+    "warning_codes",
+    "access_changes",
+    "access_changes_total",
+];
 const BODY_MAX_BYTES: usize = 64 << 10;

@@ -5,7 +5,7 @@
 
 use super::filter::Filter;
 use super::transaction::common_fields;
-use super::{Error, Output, Transaction};
+use super::{Error, Output, Transaction, access_review};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::parse_certificate_name;
@@ -75,6 +75,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     };
     let key = kept.unwrap_or(&new_key);
     require_movable(tx, key, &endpoint)?;
+    access_review::check(tx, |_| {}, |objects| objects.set_domain(&host, Some(&endpoint)))?;
     assign(tx, key, &endpoint)?;
     // A former holder must not get the name back when this domain is deleted.
     for other in keys.into_iter().filter(|other| *other != key) {
@@ -132,6 +133,9 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
         return Err(not_found(&host));
     }
     tx.check_preconditions(&read_entry(tx, keys.first().copied().unwrap_or(&own)))?;
+    if tx.index.domains.routing_entry_key(&host).is_some_and(|holder| keys.contains(&holder)) {
+        access_review::check(tx, |_| {}, |objects| objects.set_domain(&host, None))?;
+    }
     // A repeated request finds none of the entries that the first one has deleted.
     tx.require_on_all_nodes(Kind::DOMAIN, &host);
     tx.require_on_all_nodes(Kind::DOMAIN, &own);
@@ -249,7 +253,7 @@ fn require_movable(tx: &Transaction<'_>, key: &str, endpoint: &EndpointId) -> Re
     tx.require_owner(current.as_str())?;
     // The tenant would keep the domain after losing the plain names, without any proof in DNS.
     let is_taken = !is_plain(endpoint) && split_key(key).1 != tx.caller_tenant();
-    if is_taken && tx.node.config.security_level == SecurityLevel::Two {
+    if is_taken && tx.node.config.security_level >= SecurityLevel::Two {
         tx.require_operator()?;
     }
     Ok(())

@@ -18,6 +18,7 @@ use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
 use crate::node::api::admin::{Request, RequestId, Response};
+use crate::node::api::audience::EffectiveAccess;
 use crate::node::api::domains::{Checker, DomainLookup, DomainRecords};
 use crate::node::model::certificates::AcmeReport;
 use crate::node::model::config::NodeConfig;
@@ -55,8 +56,7 @@ pub(in crate::node) struct Context<'a> {
     pub(in crate::node) peers: &'a routing::Peers,
     pub(in crate::node) routes: &'a routing::Routes,
     pub(in crate::node) history: Option<&'a History>,
-    /// Returns whether a private agent serves a TCP endpoint.
-    pub(in crate::node) is_private: &'a dyn Fn(&routing::RouteKey) -> bool,
+    pub(in crate::node) access: EffectiveAccess<'a>,
     pub(in crate::node) revocations: &'a auth::index::Index,
     /// The lowest version of Pico that a live node reports.
     pub(in crate::node) oldest_version: Option<[u32; 3]>,
@@ -127,6 +127,7 @@ impl Management {
             writer_id: self.writer_id,
             written_records: Vec::new(),
             required_records: Vec::new(),
+            stated_objects: None,
             audit_entry: None,
         };
         let mut result = if node.is_joining || tx.registry().is_pending {
@@ -134,8 +135,13 @@ impl Management {
         } else {
             tx.require_active_caller().and_then(|()| (command.handler)(&mut tx))
         };
-        let Transaction { written_records: mut written, required_records, mut audit_entry, .. } =
-            tx;
+        let Transaction {
+            written_records: mut written,
+            required_records,
+            mut audit_entry,
+            stated_objects,
+            ..
+        } = tx;
         // A restore can fail after it has changed records.
         if let Some(audit_entry) = audit_entry.take_if(|_| result.is_err()) {
             self.audit(request, node.config, audit_entry, records);
@@ -187,6 +193,7 @@ impl Management {
                     }
                 }
                 written.extend(required_records);
+                output.stated_objects = stated_objects.map(Box::new);
                 return Some((output, written));
             }
         };

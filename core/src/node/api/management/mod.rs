@@ -3,6 +3,7 @@
 //! The control plane runs each request as one [`Transaction`]. A handler validates everything
 //! before its first write. [`Management`] then holds the response until the change is in effect.
 
+pub(in crate::node) mod access_review;
 pub(in crate::node) mod audit;
 pub(crate) mod backup;
 mod body;
@@ -45,6 +46,8 @@ pub struct Command {
     /// The percent-decoded path segments that the route's `{}` have matched.
     path_params: Vec<String>,
     query: String,
+    /// Whether the caller accepts that the request widens access as a side effect.
+    is_confirmed: bool,
 }
 
 /// The function that runs a route.
@@ -60,7 +63,12 @@ impl Command {
         let mut head = head.clone();
         head.fields
             .retain(|name, _| HEADERS.iter().any(|header| name.eq_ignore_ascii_case(header)));
-        Self { handler, head, path_params, query: query.into() }
+        let is_confirmation = |pair: &&str| {
+            !head.method.is_safe() && matches!(*pair, "confirm=true" | "confirm=false")
+        };
+        let (confirmations, others): (Vec<_>, Vec<_>) = query.split('&').partition(is_confirmation);
+        let is_confirmed = confirmations == ["confirm=true"];
+        Self { handler, head, path_params, query: others.join("&"), is_confirmed }
     }
 
     pub(in crate::node) fn is_read(&self) -> bool {

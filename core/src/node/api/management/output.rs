@@ -3,6 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::management::Warnings;
+use crate::cluster::management::Registry;
 use crate::node::api::admin::Response;
 use crate::node::api::cluster_query::QueryError;
 use crate::proxy::local_response::{self, Reply};
@@ -15,6 +16,8 @@ use serde_json::{Map, Value, json};
 pub(in crate::node) struct Output {
     status: u16,
     pub(super) fields: Map<String, Value>,
+    /// The objects with only the grants that the request states, unless it states all its effects.
+    pub(super) stated_objects: Option<Box<Registry>>,
     /// The response, if it is not JSON.
     raw_reply: Option<Box<Reply>>,
 }
@@ -26,7 +29,7 @@ pub(in crate::node) struct Error {
     code: &'static str,
     message: String,
     /// Further keys of the response.
-    details: Vec<(&'static str, String)>,
+    details: Vec<(&'static str, Value)>,
     /// Whether the cause may disappear once gossip has caught up.
     pub(super) is_transient: bool,
 }
@@ -34,7 +37,12 @@ pub(in crate::node) struct Error {
 impl Output {
     /// Creates a 200 response from a value that serializes as a JSON object.
     pub(super) fn new(value: &impl Serialize) -> Self {
-        Self { status: 200, fields: super::transaction::to_json_fields(value), raw_reply: None }
+        Self {
+            status: 200,
+            fields: super::transaction::to_json_fields(value),
+            raw_reply: None,
+            stated_objects: None,
+        }
     }
 
     /// Creates a response in another format than JSON.
@@ -93,6 +101,14 @@ impl Error {
         self
     }
 
+    pub(super) fn with_fields(
+        mut self,
+        fields: impl IntoIterator<Item = (&'static str, Value)>,
+    ) -> Self {
+        self.details.extend(fields);
+        self
+    }
+
     /// Reports an object that does not exist, or that the caller must not see.
     pub(super) fn not_found(what: &str, name: &str) -> Self {
         Self::from_reason(Reason::NotFound, format!("there is no {what} {name}"))
@@ -128,13 +144,13 @@ const LISTED_NAMES_MAX: usize = 10;
 
 impl From<QueryError> for Error {
     fn from(refusal: QueryError) -> Self {
-        let details = refusal.parameter.into_iter().map(|name| ("field", name)).collect();
+        let details = refusal.parameter.into_iter().map(|name| ("field", name.into())).collect();
         Self { details, ..Self::from_reason(refusal.reason, refusal.message) }
     }
 }
 
 impl From<Output> for Response {
-    fn from(Output { status, fields, raw_reply: raw }: Output) -> Self {
+    fn from(Output { status, fields, raw_reply: raw, .. }: Output) -> Self {
         if let Some(reply) = raw {
             return Self::Http(reply);
         }
@@ -161,7 +177,7 @@ impl From<Error> for Output {
     fn from(Error { status, code, message, details, .. }: Error) -> Self {
         let json = json!({ "error": message, "code": code, "request_id": "" });
         let mut output = Self { status, ..Self::new(&json) };
-        output.fields.extend(details.into_iter().map(|(key, value)| (key.into(), value.into())));
+        output.fields.extend(details.into_iter().map(|(key, value)| (key.into(), value)));
         output
     }
 }

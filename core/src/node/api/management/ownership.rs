@@ -51,7 +51,7 @@ impl Takeover {
     pub(super) fn apply(&self, tx: &mut Transaction<'_>, adopt: bool) -> Result<(), Error> {
         if let Some(uses) = self.describe()
             && !adopt
-            && tx.node.config.security_level == SecurityLevel::Two
+            && tx.node.config.security_level >= SecurityLevel::Two
         {
             let why = format!(
                 "nothing was changed: {uses}; to give the tenant these names, set adopt (--adopt)"
@@ -151,24 +151,34 @@ pub(super) fn close_adopted_rules(
     name: &str,
     tenant: &Entry<Tenant>,
 ) -> Result<Vec<String>, Error> {
-    let has_holder = tx.plain_name_holders().iter().any(|holder| *holder != name);
-    let mut adopted = Vec::new();
-    for record in tenant_rule_records(tx.records, name, "") {
-        let Some(entry) = Entry::<RuleKeys>::decode(record) else { continue };
-        // A takeover by version 0.1.4, or during a partition, has not raised the generation.
-        let is_older =
-            entry.created < tenant.created && tx.registry().rules.get(record.key_text()).is_some();
-        if entry.generation > tenant.generation || has_holder && is_older {
-            adopted.push((String::from(record.key_text()), entry));
-        }
-    }
+    let mut adopted = adopted_rules(tx, name, tenant);
     for (key, entry) in &mut adopted {
         let mut rule = entry.object.clone().unwrap_or_default();
         rule.close();
         entry.generation = entry.generation.max(tenant.generation.saturating_add(1));
         tx.write_next_version(key, entry, Some(rule), NEVER_EXPIRES)?;
     }
-    Ok(adopted.into_iter().map(|(key, _)| key).collect())
+    Ok(adopted.into_keys().collect())
+}
+
+/// Returns the rules that a tenant has taken over, by their keys.
+pub(super) fn adopted_rules(
+    tx: &Transaction<'_>,
+    name: &str,
+    tenant: &Entry<Tenant>,
+) -> BTreeMap<String, Entry<RuleKeys>> {
+    let has_holder = tx.plain_name_holders().iter().any(|holder| *holder != name);
+    let mut adopted = BTreeMap::new();
+    for record in tenant_rule_records(tx.records, name, "") {
+        let Some(entry) = Entry::<RuleKeys>::decode(record) else { continue };
+        // A takeover by version 0.1.4, or during a partition, has not raised the generation.
+        let is_older =
+            entry.created < tenant.created && tx.registry().rules.get(record.key_text()).is_some();
+        if entry.generation > tenant.generation || has_holder && is_older {
+            adopted.insert(String::from(record.key_text()), entry);
+        }
+    }
+    adopted
 }
 
 /// Fails unless the caller may give `tenant` a valid credential with plain names. Returns a warning
@@ -186,7 +196,7 @@ pub(super) fn check_delegation(
     let Some(other) = holders.first().filter(|_| tx.caller_tenant().is_none()) else {
         return Ok(None);
     };
-    if !is_holder && tx.node.config.security_level == SecurityLevel::Two {
+    if !is_holder && tx.node.config.security_level >= SecurityLevel::Two {
         let why = format!(
             "the tenant {other} already has the plain names; first delete or revoke its \
              credentials with plain names, which pico credential list {other} shows"

@@ -2,14 +2,16 @@
 
 use super::filter::Filter;
 use super::transaction::common_fields;
-use super::{Body, Error, Output, Transaction, reservations};
+use super::{Body, Error, Output, Transaction, access_review, reservations};
+use crate::access::endpoints::audience::Requirement;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::{PublicPort, Reservation, Target, format_ranges, key};
-use crate::cluster::management::{Entry, PortIndex};
+use crate::cluster::management::{Entry, OpenPort, PortIndex};
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
+use crate::node::api::audience::{Agents, Way};
 use crate::routing::{EndpointId, Peers, Protocol, RouteKey, port_url};
 use serde_json::{Value, json};
 
@@ -253,6 +255,12 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
     if kept.is_none() {
         require_available(tx, number, force)?;
     }
+    if let Some(open) = tx.registry().ports.get(&key(number))
+        && let Ok(endpoint) = target.endpoint.parse()
+    {
+        let moved = OpenPort { endpoint, ..open.clone() };
+        access_review::check(tx, |_| {}, |objects| objects.ports.set(&key(number), Some(moved)))?;
+    }
     let tenant = kept.map_or(tenant, |reserved| reserved.tenant.clone());
     let epoch = tenant.as_deref().map_or(0, |name| tx.owner_epoch(name));
     let name_epoch = tx.owner_epoch(&target.endpoint);
@@ -406,6 +414,8 @@ fn unreachable_reason(
     id: &EndpointId,
 ) -> Option<String> {
     let nodes = (&*tx.node.config.node_id, Some(tx.node.peers));
+    let audience =
+        tx.node.access.audience(id.as_str(), Way::Direct(Protocol::Tcp), Agents::Offline);
     if port.is_endpoint_taken_over(tx.registry()) {
         Some(format!(
             "the port is closed, because a new tenant has taken the name {id}; to reopen it, the \
@@ -414,10 +424,12 @@ fn unreachable_reason(
     } else if tx.registry().is_endpoint_suspended(id) || port.is_plain_name_suspended(tx.registry())
     {
         Some("the port rejects all clients, because its tenant is suspended".into())
-    } else if tx.node.snapshot.rules.closes_ports(id, &tx.node.config.token_ports) {
+    } else if let Some(Requirement::Impossible(why)) =
+        audience.obstacle().map(|one| one.requirement)
+    {
         Some(format!(
-            "the port rejects all clients, because it cannot check tokens, passwords, methods or \
-             paths; give {id} a rule with only access: public and networks"
+            "the port rejects all clients, because {why}; give {id} a rule with only access: \
+             public and networks"
         ))
     } else if tx.has_older_node() {
         Some("the port is closed on the nodes that are older than 0.1.4".into())

@@ -1,13 +1,12 @@
 //! How a change of one rule interacts with the other rules (`spec/management.md`).
 
-use super::{Body, Error, Output, Transaction};
+use super::{Body, Error, Output, Transaction, access_review, summarize};
 use crate::access::endpoints::keys::{INHERIT_SINCE, RuleKeys};
 use crate::access::endpoints::rule::Inheritance;
 use crate::access::endpoints::{Authentication, EndpointPattern, Rule, Rules};
 use crate::basics::prelude::*;
-use crate::cluster::management::{owning_tenant, tenant_rule_records};
+use crate::cluster::management::{Registry, owning_tenant, tenant_rule_records};
 use crate::node::model::config::SecurityLevel;
-use crate::routing::{Protocol, RouteKey};
 
 /// Returns the node's rules as they are once the rule for `pattern` has these keys, or is deleted.
 pub(super) fn rules_after(
@@ -108,139 +107,47 @@ pub(super) fn reject_ignored_credentials(
     Ok(())
 }
 
-/// Compares the access to the endpoints of `pattern` under the current and the `new` rules.
-pub(super) fn warn_about_access(
+/// Refuses a change of the rule for `pattern` whose side effects the caller must first confirm.
+pub(super) fn review_access(
+    tx: &mut Transaction<'_>,
+    pattern: &EndpointPattern,
+    old: Option<&RuleKeys>,
+    new: Option<&RuleKeys>,
+) -> Result<(), Error> {
+    let key = pattern.as_str();
+    let stated = new.and_then(|new| compile(tx, pattern, &new.stated_over(old)));
+    let new = new.and_then(|new| compile(tx, pattern, new));
+    let set = |objects: &mut Registry, rule: Option<Rule>| {
+        let is_passthrough = rule.as_ref().is_some_and(|rule| rule.passthrough);
+        objects.passthrough_rules.set(key, is_passthrough.then_some(()));
+        objects.rules.set(key, rule);
+    };
+    let apply_stated = |objects: &mut Registry| {
+        if stated.is_some() {
+            set(objects, stated);
+        }
+    };
+    access_review::check(tx, apply_stated, |objects| set(objects, new))
+}
+
+/// Warns if a new rule protects nothing, because it names a host or nearly names an endpoint.
+pub(super) fn warn_about_name(
     tx: &Transaction<'_>,
     pattern: &EndpointPattern,
-    new: &Rules,
     output: &mut Output,
 ) {
-    let routes = &tx.node.routes;
-    // Only a wildcard needs a search of the routes.
-    let online: Vec<RouteKey> = if let Ok(id) = pattern.as_str().parse() {
-        let keys = RouteKey::for_all_protocols(&id);
-        keys.into_iter().filter(|key| !routes.upstreams(key).is_empty()).collect()
+    let tenant = owning_tenant(pattern.as_str());
+    let served = tx.node.history.into_iter().flat_map(|history| history.served_endpoints(tenant));
+    // Only the rules without a tenant need a search of the routes.
+    let candidates = if tx.registry().tenant(tenant).is_some() {
+        served.collect()
     } else {
-        routes.entries().map(|(key, _)| key).filter(|key| pattern.fits(&key.id)).cloned().collect()
+        tx.node.access.online_endpoints(|id| tx.require_owner(id.as_str()).is_ok())
     };
-    warn_about_lockouts(tx, &online, new, output);
-    if tx.node.config.security_level >= SecurityLevel::Two {
-        warn_about_credentials(tx, pattern, &online, new, output);
-    }
-    warn_about_unbanned_networks(tx, pattern, new, output);
-}
-
-/// Names the endpoints whose credentials the `new` rules remove or replace.
-fn warn_about_credentials(
-    tx: &Transaction<'_>,
-    pattern: &EndpointPattern,
-    online: &[RouteKey],
-    new: &Rules,
-    output: &mut Output,
-) {
-    let mut changes: BTreeMap<(String, String), Vec<String>> = BTreeMap::new();
-    let mut compare = |name: &str, suffix: &str, is_connect: bool| {
-        let after = describe_credentials(tx, new, name, is_connect);
-        if let Some(before) = describe_credentials(tx, &tx.node.snapshot.rules, name, is_connect)
-            && after.as_ref() != Some(&before)
-        {
-            let after = after.unwrap_or_else(|| "no credentials".into());
-            changes.entry((before, after)).or_default().push(format!("{name}{suffix}"));
-        }
-    };
-    // The pattern stands for the endpoints that are offline.
-    if online.is_empty() || !pattern.is_single() {
-        compare(pattern.as_str(), "", false);
-    }
-    for key in online {
-        let name = key.id.as_str();
-        match key.protocol {
-            Protocol::Http => compare(name, "", false),
-            Protocol::Udp => compare(name, " (UDP)", false),
-            // No rule opens a private endpoint.
-            Protocol::Tcp if (tx.node.is_private)(key) => {}
-            Protocol::Tcp => {
-                compare(name, " (TCP)", true);
-                if tx.node.snapshot.has_direct_way(key, tx.node.config) {
-                    compare(name, " (TCP port)", false);
-                }
-            }
-        }
-    }
-    for ((before, after), names) in changes {
-        let names = join_names(names.iter().map(String::as_str)).unwrap_or_default();
-        let text = format!("the server now requires {after} for {names}; it required {before}");
-        output.add_warning("credentials_changed", &text);
-    }
-}
-
-/// Describes the credentials that the server requires for an endpoint or a pattern, if any.
-/// `is_connect` selects those for `CONNECT` and `pico forward`.
-fn describe_credentials(
-    tx: &Transaction<'_>,
-    rules: &Rules,
-    name: &str,
-    is_connect: bool,
-) -> Option<String> {
-    let effective = rules.combine(name);
-    let needs_token = tx.node.snapshot.requires_tokens
-        || is_connect && tx.node.config.level_requires_tcp_token(effective.as_ref());
-    let token = || String::from("a token");
-    let Some(effective) = effective else { return needs_token.then(token) };
-    let source = effective.authenticating_rule().endpoint.as_str();
-    match effective.authentication() {
-        Authentication::Public => None,
-        Authentication::Token => needs_token.then(token),
-        Authentication::Basic(_) => Some(format!("a password (rule {source})")),
-        Authentication::Login(_) if is_connect => Some(token()),
-        Authentication::Login(_) | Authentication::Link(_) => {
-            Some(format!("a login (rule {source})"))
-        }
-    }
-}
-
-fn warn_about_unbanned_networks(
-    tx: &Transaction<'_>,
-    pattern: &EndpointPattern,
-    new: &Rules,
-    output: &mut Output,
-) {
-    let name = pattern.as_str();
-    let Some(before) = tx.node.snapshot.rules.combine(name) else { return };
-    let unbanned = before.unbanned_by(new.combine(name).as_ref());
-    let unbanned: Vec<_> = unbanned.iter().map(ToString::to_string).collect();
-    if let Some(networks) = join_names(unbanned.iter().map(String::as_str)) {
-        let text = format!("the denylist for {name} no longer covers {networks}");
-        output.add_warning("networks_unbanned", &text);
-    }
-}
-
-/// Names the online TCP endpoints that their owners cannot reach under the `new` rules.
-fn warn_about_lockouts(
-    tx: &Transaction<'_>,
-    online: &[RouteKey],
-    new: &Rules,
-    output: &mut Output,
-) {
-    let is_locked = |key: &RouteKey| {
-        let needed_token = || {
-            let before = tx.node.snapshot.rules.of(&key.id);
-            (tx.node.is_private)(key) || tx.node.config.level_requires_tcp_token(before.as_ref())
-        };
-        key.protocol == Protocol::Tcp
-            && new.of(&key.id).is_some_and(|rule| rule.refuses_tcp_tokens())
-            && needed_token()
-    };
-    if let Some(names) =
-        join_names(online.iter().filter(|key| is_locked(key)).map(|key| key.id.as_str()))
-    {
-        let text = format!(
-            "the owner is locked out of the private TCP endpoints {names}, because pico forward \
-             cannot pass a password, methods or paths; give each a rule without these keys and \
-             without inherit (pico rule set NAME --unset inherit), and repeat any networks of \
-             the wider rule in it"
-        );
-        output.add_warning("owner_locked_out", &text);
+    let likely = tx.node.access.likely_endpoint(pattern, &candidates);
+    if let Some(endpoint) = likely.filter(|endpoint| tx.require_owner(endpoint).is_ok()) {
+        let text = format!("this rule protects no endpoint; it may be meant for {endpoint}");
+        output.add_warning("unknown_endpoint", &text);
     }
 }
 
@@ -268,9 +175,12 @@ pub(super) fn describe_exceptions(
     let exceptions: BTreeSet<_> = managed
         .chain(new.file())
         .filter(|rule| pattern.covers(&rule.endpoint) && !applies_to(&rule.endpoint))
-        .map(|rule| rule.endpoint.as_str())
+        .map(|rule| String::from(rule.endpoint.as_str()))
         .collect();
-    let names = join_names(exceptions.into_iter())?;
+    if exceptions.is_empty() {
+        return None;
+    }
+    let names = summarize(&Vec::from_iter(exceptions));
     Some(if wide.inherits() {
         format!(
             "apart from a denylist, this rule does not apply to {names}; set inherit on their rules"
@@ -288,16 +198,6 @@ fn compile(tx: &Transaction<'_>, pattern: &EndpointPattern, keys: &RuleKeys) -> 
     keys.compile(pattern.clone(), tx.node.snapshot.requires_tokens).ok()
 }
 
-fn join_names<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
-    let listed = names.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
-    match names.count() {
-        0 => (!listed.is_empty()).then_some(listed),
-        more => Some(format!("{listed} and {more} more")),
-    }
-}
-
-/// The maximum number of endpoints or networks that a warning names.
-const NAMES_MAX: usize = 10;
 const NOT_INHERITED_MESSAGE: &str = "this rule is not combined with other rules, because a node is \
     older than 0.1.5; upgrade the node, and then set inherit";
 const CANNOT_INHERIT_MESSAGE: &str = "nothing was changed: a node older than 0.1.5 cannot combine \

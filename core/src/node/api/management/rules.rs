@@ -84,6 +84,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
     let exceptions = rule_effects::describe_exceptions(tx, &pattern, &rule, &new_rules);
+    rule_effects::review_access(tx, &pattern, entry.object.as_ref(), Some(&rule))?;
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
     let mut output = Output::new(&to_api(tx, key, entry)?).with_created_status(is_new);
     if let Some(text) = not_inherited {
@@ -92,8 +93,8 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     if let Some(text) = exceptions {
         output.add_warning("rule_gap", &text);
     }
-    rule_effects::warn_about_access(tx, &pattern, &new_rules, &mut output);
     if is_new {
+        rule_effects::warn_about_name(tx, &pattern, &mut output);
         tx.warn_if_unowned(&mut output, key);
     } else if tx.is_patch() || !tx.has_if_match() {
         if !omitted.is_empty() {
@@ -116,11 +117,9 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     tx.records.record(Kind::RULE, key.as_bytes()).ok_or_else(|| not_found(key))?;
     let mut entry = read_entry(tx, key);
     tx.check_preconditions(&entry)?;
+    rule_effects::review_access(tx, &pattern, entry.object.as_ref(), None)?;
     tx.save_and_audit((key, key), &mut entry, None)?;
-    let mut output = Output::deleted();
-    let new_rules = rule_effects::rules_after(tx, &pattern, None);
-    rule_effects::warn_about_access(tx, &pattern, &new_rules, &mut output);
-    Ok(output)
+    Ok(Output::deleted())
 }
 
 /// Fails if the caller is a tenant who has too many rules to add one with this key.

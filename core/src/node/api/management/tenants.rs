@@ -5,15 +5,16 @@ use super::output::summarize;
 use super::ownership::{self, Takeover};
 use super::reservations::{self, Resize};
 use super::transaction::common_fields;
-use super::{Error, Output, Transaction, last_use, remaining_access};
+use super::{Error, Output, Transaction, access_review, last_use, remaining_access};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management as api;
+use crate::cluster::management::domain::split_key;
 use crate::cluster::management::port::format_ranges;
 use crate::cluster::management::{
-    Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, parse_tenant_name,
-    tenant_rule_records, usage,
+    Credential, Entry, Object, Registry, Tenant, TenantLimits, credential_prefix,
+    parse_tenant_name, tenant_rule_records, usage,
 };
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use serde_json::{Map, Value, json};
@@ -147,6 +148,7 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
         );
     }
     if entry.object.is_some() {
+        review_deletion(tx, &name, &entry)?;
         remaining_access::before_tenant_deletion(tx, &name, &mut output);
         let closed = ownership::close_adopted_rules(tx, &name, &entry)?;
         if !closed.is_empty() {
@@ -189,6 +191,32 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
         output.add_warning("clock_skew", CLOCK_SKEW_MESSAGE);
     }
     Ok(output)
+}
+
+/// The rules of a deleted tenant no longer protect the agents whose tokens outlast the tenant.
+fn review_deletion(
+    tx: &mut Transaction<'_>,
+    name: &str,
+    tenant: &Entry<Tenant>,
+) -> Result<(), Error> {
+    let adopted = ownership::adopted_rules(tx, name, tenant);
+    let mut erased = record_keys(tenant_rule_records(tx.records, name, ""));
+    erased.retain(|key| !adopted.contains_key(key));
+    let domains = &tx.index.domains;
+    let is_routed = |key: &&str| domains.routing_entry_key(split_key(key).0) == Some(key);
+    let hosts: Vec<_> =
+        domains.keys_for_tenant(name).filter(is_routed).map(|key| split_key(key).0).collect();
+    let delete = |objects: &mut Registry| {
+        objects.tenants.set(name, None);
+        objects.suspended.set(name, None);
+        for key in &erased {
+            objects.rules.set(key, None);
+        }
+        for host in hosts {
+            objects.set_domain(host, None);
+        }
+    };
+    access_review::check(tx, |_| {}, delete)
 }
 
 /// Returns the tenant's name from the path, if the caller may see that tenant.

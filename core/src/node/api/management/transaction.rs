@@ -39,6 +39,8 @@ pub(in crate::node) struct Transaction<'a> {
     /// Further records that the response relies on. An earlier request may have written them, and
     /// may not have reached every node.
     pub(super) required_records: Vec<Record>,
+    /// The objects with only the grants that the request states, unless it states all its effects.
+    pub(super) stated_objects: Option<Registry>,
     /// The entry for the audit log, once something has changed.
     pub(super) audit_entry: Option<AuditEntry>,
 }

@@ -1,21 +1,19 @@
-//! Describes who can connect to an endpoint, for agents, the status API and the list of problems.
-//!
-//! The descriptions come from the same [`EffectiveRule`] as the admission of clients.
+//! What the agents of an endpoint enforce themselves, for the status API and the list of problems.
 
-use crate::access::endpoints::{Authentication, EffectiveRule};
 use crate::basics::prelude::*;
 use crate::cluster::api::Text;
-use crate::interface::host::Port;
+use crate::node::api::audience::{Agents, EffectiveAccess};
 use crate::node::api::traffic::AgentRestrictions;
-use crate::node::model::config::NodeConfig;
-use crate::node::model::snapshot::Snapshot;
 use crate::protocols::protection::Restriction;
-use crate::routing::{Protocol, RouteKey, Routes, Target};
+use crate::routing::{Protocol, RouteKey, Target};
 
 /// How agents protect their endpoints. The state behind these results is private to the routing.
 pub(in crate::node) trait AgentProtection {
     /// Returns whether the agent behind `target` requires credentials.
     fn is_protected(&self, key: &RouteKey, target: Target) -> bool;
+
+    /// Returns what the least restricted agent behind `target` has declared.
+    fn agents_behind(&self, key: &RouteKey, target: Target) -> Agents;
 
     /// Returns the restrictions that the agent of a tunnel has reported, as the bits of its frame.
     fn agent_restrictions(&self, target: Target) -> u16;
@@ -30,42 +28,28 @@ pub(in crate::node) trait AgentProtection {
     fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 }
 
-/// The node's rules, combined with the protection by its agents.
-#[derive(Clone, Copy)]
-pub(in crate::node) struct EffectiveAccess<'a> {
-    config: &'a NodeConfig,
-    snapshot: &'a Snapshot,
-    routes: &'a Routes,
-    agents: &'a dyn AgentProtection,
-}
-
 impl<'a> EffectiveAccess<'a> {
-    pub(in crate::node) const fn new(
-        config: &'a NodeConfig,
-        snapshot: &'a Snapshot,
-        routes: &'a Routes,
-        agents: &'a dyn AgentProtection,
-    ) -> Self {
-        Self { config, snapshot, routes, agents }
-    }
-
-    /// Names what restricts the clients of an endpoint, for the status API. An agent's restriction
-    /// counts only if every agent that gets calls has it.
+    /// Adds the agents' restrictions to those of the server, and names them for the status API. An
+    /// agent's restriction counts only if every agent that gets calls has it.
     pub(in crate::node) fn describe(
         &self,
         key: &RouteKey,
+        mut restrictions: Vec<Restriction>,
         is_partly_open: bool,
         agents: AgentRestrictions,
     ) -> Vec<Text> {
-        let mut restrictions = self.restrictions(key);
         let is_protected = !is_partly_open && !self.has_open_agent(key);
         // A path is public only if neither the server nor the agent requires credentials for it.
         let needs_credentials =
             |kind: &Restriction| kind.is_credential() || *kind == Restriction::Token;
         let server_is_protected = restrictions.iter().any(needs_credentials);
-        let has_public_paths = (server_is_protected || is_protected)
-            && (!server_is_protected || restrictions.contains(&Restriction::PublicPaths))
-            && (!is_protected || agents.any_has(Restriction::PublicPaths));
+        let by_server = restrictions.contains(&Restriction::PublicPaths);
+        let by_agent = agents.any_has(Restriction::PublicPaths);
+        let has_public_paths = if server_is_protected || is_protected {
+            (!server_is_protected || by_server) && (!is_protected || by_agent)
+        } else {
+            by_server || by_agent && agents.all_have(Restriction::Networks)
+        };
         restrictions.retain(|kind| *kind != Restriction::PublicPaths);
         // The order of the lists does not depend on who enforces them.
         for kind in [Restriction::Networks, Restriction::Requests, Restriction::Denylist] {
@@ -115,14 +99,20 @@ impl<'a> EffectiveAccess<'a> {
             let targets = self.routes.upstreams(key).iter().map(|upstream| upstream.place);
             let agents = targets
                 .filter(|target| !target.is_remote())
-                .map(|target| AgentRestrictions::of_agent(self.agents.agent_restrictions(target)))
+                .map(|target| {
+                    let is_undeclared = self.is_closed_by_default()
+                        && key.protocol == Protocol::Http
+                        && self.agents.agents_behind(key, target) == Agents::Undeclared;
+                    let undeclared = if is_undeclared { Restriction::Undeclared.bit() } else { 0 };
+                    AgentRestrictions::of_agent(self.agents.agent_restrictions(target) | undeclared)
+                })
                 .reduce(AgentRestrictions::merge)?;
             (agents != AgentRestrictions::default()).then_some((key, agents))
         })
     }
 
     /// Returns whether an agent that gets calls requires credentials.
-    pub(in crate::node) fn has_protected_agent(&self, key: &RouteKey) -> bool {
+    fn has_protected_agent(&self, key: &RouteKey) -> bool {
         let mut upstreams = self.routes.upstreams(key).iter();
         upstreams.any(|upstream| self.agents.is_protected(key, upstream.place))
     }
@@ -130,63 +120,5 @@ impl<'a> EffectiveAccess<'a> {
     fn has_open_agent(&self, key: &RouteKey) -> bool {
         let mut upstreams = self.routes.upstreams(key).iter();
         upstreams.any(|upstream| !self.agents.is_protected(key, upstream.place))
-    }
-
-    /// Returns whether the rules of an endpoint refuse every client that its agents could serve.
-    pub(in crate::node) fn is_blocked_by_rules(&self, key: &RouteKey) -> bool {
-        let rules = &self.snapshot.rules;
-        let rule = rules.of(&key.id);
-        if rule.as_ref().is_some_and(EffectiveRule::admits_nobody) {
-            return true;
-        }
-        match key.protocol {
-            Protocol::Http => rules.is_passthrough(&key.id),
-            Protocol::Tcp => {
-                let is_private = self.has_protected_agent(key);
-                let lacks_keys = !self.config.token_ports.contains(&Port::Upstream)
-                    && self.config.level_requires_tcp_token(rule.as_ref())
-                    && !self.snapshot.has_direct_way(key, self.config);
-                lacks_keys
-                    || rule.is_some_and(|rule| {
-                        rule.needs_http() || is_private && rule.refuses_tcp_tokens()
-                    })
-            }
-            // Datagrams carry no credentials.
-            Protocol::Udp => rules.closes_ports(&key.id, &self.config.token_ports),
-        }
-    }
-
-    /// Returns the restrictions that this node enforces on every way to an endpoint.
-    pub(in crate::node) fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
-        let is_blocked = self.is_blocked_by_rules(key);
-        let is_direct = self.snapshot.has_direct_way(key, self.config);
-        if key.protocol == Protocol::Udp && (is_blocked || !is_direct) {
-            return vec![Restriction::Blocked];
-        }
-        let is_http = key.protocol == Protocol::Http;
-        let rule = self.snapshot.rules.of(&key.id);
-        let rule = rule.as_ref();
-        let authentication = rule.map_or(&Authentication::Token, EffectiveRule::authentication);
-        let requires_tokens = self.snapshot.requires_tokens;
-        let needs_token = requires_tokens && *authentication == Authentication::Token
-            || !is_http && !is_direct && self.config.level_requires_tcp_token(rule);
-        let needs_certificate = self.config.proxy_requires_certificate && !is_direct;
-        let of_port = [
-            is_blocked.then_some(Restriction::Blocked),
-            needs_token.then_some(Restriction::Token),
-            needs_certificate.then_some(Restriction::Certificate),
-        ];
-        // A TCP client passes a login only with a token.
-        let of_rule = rule.into_iter().flat_map(EffectiveRule::restrictions).map(|kind| {
-            if !is_http && kind == Restriction::Login { Restriction::Token } else { kind }
-        });
-        let mut all: Vec<_> = of_port.into_iter().flatten().chain(of_rule).collect();
-        if is_http
-            && authentication.is_required(requires_tokens)
-            && rule.is_some_and(EffectiveRule::has_public_paths)
-        {
-            all.push(Restriction::PublicPaths);
-        }
-        all
     }
 }

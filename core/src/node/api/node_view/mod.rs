@@ -7,7 +7,7 @@ mod access;
 mod cluster;
 mod status;
 
-pub(in crate::node) use access::{AgentProtection, EffectiveAccess};
+pub(in crate::node) use access::AgentProtection;
 pub(in crate::node) use cluster::{ClusterView, describe_missing};
 
 use crate::access::auth::index::Index;
@@ -17,6 +17,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::History;
 use crate::cluster::management::{PortIndex, Registry, grants};
 use crate::cluster::records;
+use crate::node::api::audience::EffectiveAccess;
 use crate::node::api::management::Management;
 use crate::node::api::management::ports::live_bind_failures;
 use crate::node::api::problems::{Digests, FileStatus};
@@ -99,7 +100,8 @@ impl<'a> NodeView<'a> {
 
     /// Returns who can connect to the endpoints.
     pub(in crate::node) const fn access(&self) -> EffectiveAccess<'a> {
-        EffectiveAccess::new(self.config, self.snapshot, self.routes, self.agents)
+        let Self { config, snapshot, routes, agents, history, .. } = *self;
+        EffectiveAccess { config, snapshot, routes, agents, history }
     }
 
     /// Returns the node's certificates.

@@ -2,16 +2,19 @@
 
 use super::list::List;
 use crate::access::endpoints::Rule;
-use crate::access::endpoints::keys::INHERIT_SINCE;
+use crate::access::endpoints::audience::{Condition, Requirement, Source};
+use crate::access::endpoints::keys::{INHERIT_SINCE, LEVEL_THREE_SINCE};
 use crate::access::endpoints::rule::Inheritance;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
+use crate::cluster::management::owning_tenant;
+use crate::node::api::audience::{PUBLIC_AGENT_ADVICE, UNDECLARED_ADVICE, Way};
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::AgentAccess;
 use crate::node::model::config::SecurityLevel;
 use crate::protocols::protection::Restriction;
-use crate::routing::{Protocol, RouteKey};
+use crate::routing::{EndpointId, Protocol, RouteKey};
 use serde::{Deserialize, Serialize};
 
 /// What only the nodes with an endpoint's tunnels know about its agents.
@@ -67,32 +70,116 @@ pub(super) fn check_replicas(list: &mut List, node: &NodeView<'_>, replicas: &Re
     let differing = replicas.agents.differing(node, &[Networks, Denylist, Requests, PublicPaths]);
     add_endpoints(list, &problem, differing);
 
+    let message = "only some of the endpoint's agents are public or protected";
+    let problem = Problem::new(Kind::AccessDiffers, message).with_hint(REPLICA_HINT);
+    add_endpoints(list, &problem, replicas.agents.differing(node, &[Restriction::Undeclared]));
+
     let message = "a less restricted agent takes over if the protected agent disconnects";
     let problem = Problem::new(Kind::OpenStandby, message).with_hint(REPLICA_HINT);
     add_endpoints(list, &problem, replicas.standby.iter().filter_map(|key| key.parse().ok()));
 }
 
-/// Adds the online endpoints to which nobody can connect.
-pub(super) fn check_blocked_endpoints(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
-    let message = "nobody can connect, because the server's rules reject every client";
-    let problem = Problem::new(Kind::Blocked, message).with_hint(BLOCKED_HINT);
-    let online = node.routes.entries().map(|(key, _)| key);
+/// Adds the online endpoints with an address that nobody can reach, and the public agents that only
+/// a rule protects.
+pub(super) fn check_audiences(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
+    let access = node.access();
     // The problem `file_not_loaded` has the cause and the remedy, but tenants do not see it.
     let lacks_file = cx.tenant_filter().is_all() && node.file_status.unloaded_files > 0;
-    let is_explained = |key: &RouteKey| {
-        lacks_file && node.snapshot.rules.of(&key.id).is_some_and(|rule| rule.admits_nobody())
+    let online = node.routes.entries().map(|(key, _)| key);
+    for key in online.filter(|key| cx.tenant_filter().includes(&key.id)) {
+        let name = key.id.as_str();
+        let agents = access.agents_of(name, key.protocol);
+        let obstacle = |way| Some((way, access.audience(name, way, agents).obstacle()?.clone()));
+        let problem = match access.ways(key).find_map(obstacle) {
+            Some((_, Condition { requirement: Requirement::Undeclared, .. })) => {
+                let message =
+                    "nobody can connect, because the endpoint is neither public nor protected";
+                Problem::new(Kind::Blocked, message)
+                    .with_reason("undeclared")
+                    .with_hint(UNDECLARED_ADVICE)
+            }
+            Some((_, Condition { source: Source::FileRule(_), .. })) if lacks_file => continue,
+            // A server without tokens serves such an endpoint only through its port.
+            Some((Way::Connect, Condition { source: Source::Other(_), .. }))
+                if access.ways(key).any(|way| obstacle(way).is_none()) =>
+            {
+                continue;
+            }
+            Some((way, Condition { requirement: Requirement::Impossible(why), .. })) => {
+                let port = if matches!(way, Way::Direct(_)) { " to the port" } else { "" };
+                let message = format!("nobody can connect{port}, because {why}");
+                Problem::new(Kind::Blocked, message).with_hint(BLOCKED_HINT)
+            }
+            _ if key.protocol == Protocol::Http && access.hides_public_agent(&key.id) => {
+                let message = "the agent is public, and only a rule requires credentials";
+                Problem::new(Kind::AccessDiffers, message)
+                    .with_reason("public_agent")
+                    .with_hint(PUBLIC_AGENT_ADVICE)
+            }
+            Some(_) | None => continue,
+        };
+        add_endpoints(list, &problem, [key.clone()].into_iter());
+    }
+}
+
+/// Adds the rules that protect nothing, because they name a host or nearly name an endpoint.
+pub(super) fn check_rule_names(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
+    let access = node.access();
+    let filter = cx.tenant_filter();
+    let online = access.online_endpoints(|id| filter.includes(id));
+    let mut by_tenant = BTreeMap::<&str, Vec<&EndpointId>>::new();
+    for id in &online {
+        by_tenant.entry(id.tenant_name()).or_default().push(id);
+    }
+    let mut searches = 0;
+    for rule in visible_rules(node, cx) {
+        let name = rule.endpoint.as_str();
+        if name.parse().is_ok_and(|id| access.is_known(&id)) {
+            continue;
+        }
+        // A tenant's rule is a mistake only for one of that tenant's endpoints.
+        let tenant = owning_tenant(name);
+        let candidates = if node.registry().tenant(tenant).is_some() {
+            by_tenant.get(tenant).map_or(&[][..], Vec::as_slice)
+        } else {
+            searches += 1;
+            if searches > SEARCHES_MAX { &[] } else { online.as_slice() }
+        };
+        let likely = access.likely_endpoint(&rule.endpoint, candidates);
+        let is_visible =
+            |name: &String| filter.is_all() || name.parse().is_ok_and(|id| filter.includes(&id));
+        if let Some(endpoint) = likely.filter(is_visible) {
+            let message = format!("the rule protects no endpoint; it may be meant for {endpoint}");
+            let problem = Problem::new(Kind::RuleGap, message).with_reason("unknown_endpoint");
+            let affected = AffectedResource::new("rule", name);
+            let affected = AffectedResource { possible_endpoint: Some(endpoint), ..affected };
+            list.add(problem.with_hint(RULE_NAME_HINT), affected);
+        }
+    }
+}
+
+/// Iterates over the managed rules that the caller may see and, for the operator, the file's rules.
+fn visible_rules<'a>(node: &NodeView<'a>, cx: &Context<'a>) -> impl Iterator<Item = &'a Rule> {
+    let filter = cx.tenant_filter();
+    let is_visible = move |rule: &&Rule| {
+        let name = rule.endpoint.as_str().trim_end_matches('*').parse();
+        name.is_ok_and(|name| filter.includes(&name))
     };
-    let blocked = online.filter(|key| {
-        cx.tenant_filter().includes(&key.id)
-            && node.access().is_blocked_by_rules(key)
-            && !is_explained(key)
-    });
-    add_endpoints(list, &problem, blocked.cloned());
+    let managed = node.registry().rules.iter().map(|(_, rule)| rule).filter(is_visible);
+    node.snapshot.rules.file().filter(move |_| filter.is_all()).chain(managed)
 }
 
 /// Adds the managed rules that do not protect what they appear to.
 pub(super) fn check_rules(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
     let snapshot = node.snapshot;
+    for rule in visible_rules(node, cx).filter(|rule| rule.has_exemptions()) {
+        if snapshot.rules.describe_replaced_exemptions(rule).is_some() {
+            let message = "the rule's public-paths or cors-preflight replace those of a wider rule";
+            let problem = Problem::new(Kind::RuleGap, message).with_reason("exemptions_replaced");
+            let problem = problem.with_hint("repeat the wider rule's exemptions if you need them");
+            list.add(problem, AffectedResource::new("rule", rule.endpoint.as_str()));
+        }
+    }
     for (key, rule) in snapshot.registry.rules.iter() {
         let name = key.trim_end_matches('*').parse();
         if !name.is_ok_and(|name| cx.tenant_filter().includes(&name)) {
@@ -143,6 +230,20 @@ fn is_open(node: &NodeView<'_>, rule: &Rule) -> bool {
 
 /// Adds the live nodes that predate protections on which this node's users may rely.
 pub(super) fn check_older_nodes(list: &mut List, node: &NodeView<'_>) {
+    let names: Vec<_> = node.cluster.nodes_older_than(LEVEL_THREE_SINCE).collect();
+    let rules =
+        || node.registry().rules.iter().map(|(_, rule)| rule).chain(node.snapshot.rules.file());
+    let has_new_key = || rules().any(|rule| rule.protected_paths.is_partial());
+    let needs_upgrade = [
+        ("security-level", NO_LEVEL_THREE_MESSAGE, node.access().is_closed_by_default()),
+        ("protected-paths", NO_PROTECTED_PATHS_MESSAGE, !names.is_empty() && has_new_key()),
+    ];
+    for (reason, message, _) in needs_upgrade.into_iter().filter(|(.., applies)| *applies) {
+        let problem = Problem::new(Kind::ProtectionNotEnforced, message).error_if(true);
+        let problem = problem.with_reason(reason).with_hint("upgrade the node to 0.1.6 or later");
+        let affected = names.iter().map(|name| AffectedResource::new("node", name));
+        list.add_all(problem, names.len(), affected);
+    }
     let names: Vec<_> = node.cluster.nodes_older_than(INHERIT_SINCE).collect();
     if names.is_empty() {
         return;
@@ -155,10 +256,7 @@ pub(super) fn check_older_nodes(list: &mut List, node: &NodeView<'_>) {
         let affected = names.iter().map(|name| AffectedResource::new("node", name));
         list.add_all(problem, names.len(), affected);
     };
-    let snapshot = node.snapshot;
-    let mut rules =
-        snapshot.registry.rules.iter().map(|(_, rule)| rule).chain(snapshot.rules.file());
-    if rules.any(|rule| rule.inheritance == Inheritance::Stated) {
+    if rules().any(|rule| rule.inheritance == Inheritance::Stated) {
         add("inherit", true, NO_INHERIT_MESSAGE);
     }
     if node.config.security_level >= SecurityLevel::Two {
@@ -179,10 +277,15 @@ fn add_endpoints(list: &mut List, problem: &Problem, keys: impl Iterator<Item = 
 const KEYS_MAX: usize = 1_000;
 const REPLICA_HINT: &str = "stop the other agent (pico status agents), give all agents the same \
     restrictions and version, or move the restrictions to the server with pico rule set";
-const BLOCKED_HINT: &str = "see pico rule list: the combined rules must leave a user, a method \
-    and a network; TCP cannot pass methods or paths, a private \
-    endpoint no password, UDP no credentials, and HTTP no TLS passthrough; at security level 2, \
-    TCP needs upstream.auth or a rule with access";
+/// The maximum number of rules without a tenant that are compared with all endpoints.
+const SEARCHES_MAX: usize = 100;
+const BLOCKED_HINT: &str = "pico explain ENDPOINT shows the rule or setting behind each condition";
+const RULE_NAME_HINT: &str =
+    "write the endpoint ID in the rule, or delete the rule if it is unused";
+const NO_LEVEL_THREE_MESSAGE: &str = "the node cannot enforce security level 3: its own clients \
+    reach its own agents without a declaration, and other nodes refuse the calls that depend on one";
+const NO_PROTECTED_PATHS_MESSAGE: &str =
+    "the node does not know protected-paths, and refuses all clients of the rules with that key";
 const NO_INHERIT_MESSAGE: &str = "the node cannot enforce rules with inherit: it refuses their \
     clients or, where another rule takes precedence, admits them to its own agents unchecked";
 const NO_LEVEL_MESSAGE: &str = "the node cannot enforce security level 2: its own TCP agents are \

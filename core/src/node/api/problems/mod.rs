@@ -13,6 +13,7 @@ mod list;
 mod nodes;
 mod old_keys;
 mod ports;
+mod proxies;
 mod tenants;
 
 pub(in crate::node) use drift::Digests;
@@ -61,6 +62,7 @@ pub(in crate::node) struct Part {
     old_keys: old_keys::OldKeys,
     limits: limits::RecentHits,
     conditions: conditions::Conditions,
+    proxies: proxies::UntrustedProxies,
 }
 
 impl ClusterQuery for Problems {
@@ -75,13 +77,14 @@ impl ClusterQuery for Problems {
 
     fn gather_worker(&self, worker: &dyn WorkerView, cx: &Context<'_>) -> Part {
         let limits = limits::RecentHits::gather(worker.limit_hits(), cx);
+        let proxies = proxies::UntrustedProxies::gather(worker, cx);
         if !cx.tenant_filter().is_all() {
-            return Part { limits, ..Part::default() };
+            return Part { limits, proxies, ..Part::default() };
         }
         let health = Overview::ALL.gather_worker(worker, cx);
         let conditions = conditions::Conditions::gather_worker(worker, cx);
         let old_keys = old_keys::OldKeys::gather(worker);
-        Part { health, old_keys, limits, conditions, ..Part::default() }
+        Part { health, old_keys, limits, conditions, proxies, ..Part::default() }
     }
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Part) {
@@ -122,6 +125,7 @@ impl ClusterQuery for Problems {
         part.replicas.add(other.replicas);
         part.degraded.add(other.degraded);
         part.old_keys.add(other.old_keys);
+        part.proxies.add(other.proxies);
         part.limits.add(other.limits);
         part.conditions.add(other.conditions);
         part.usage_full.extend(other.usage_full);
@@ -192,8 +196,10 @@ impl Problems {
         part.degraded.check(&mut list, node, cx, &part.traffic);
         part.limits.check(&mut list, cx.request.received_at);
         access::check_replicas(&mut list, node, &part.replicas);
-        access::check_blocked_endpoints(&mut list, node, cx);
+        access::check_audiences(&mut list, node, cx);
         access::check_rules(&mut list, node, cx);
+        access::check_rule_names(&mut list, node, cx);
+        part.proxies.check(&mut list);
         if let Some(history) = &node.history.map(|history| history.view(cx.tenant_filter())) {
             agents::check_refused_connections(&mut list, history, cx.now);
             agents::check_connected_agents(&mut list, history, cx.now, self.limit);

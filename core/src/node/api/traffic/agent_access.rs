@@ -73,7 +73,7 @@ impl AgentAccess {
     }
 
     /// Returns the restrictions of an endpoint's agents. Unknown agents count as unrestricted.
-    pub(super) fn of(&self, node: &NodeView<'_>, key: &RouteKey) -> AgentRestrictions {
+    pub(in crate::node) fn of(&self, node: &NodeView<'_>, key: &RouteKey) -> AgentRestrictions {
         let agents = self.by_upstream(node, key).map(Option::unwrap_or_default);
         agents.reduce(AgentRestrictions::merge).unwrap_or_default()
     }

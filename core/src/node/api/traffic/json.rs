@@ -53,8 +53,11 @@ impl<'a> Writer<'a> {
             endpoint: endpoint.id.as_str().into(),
             protocol: endpoint.protocol.name().into(),
             urls: self.node.public_urls(endpoint),
-            access: (upstreams > 0)
-                .then(|| self.node.access().describe(endpoint, is_partly_open, agents)),
+            access: (upstreams > 0).then(|| {
+                let restrictions = self.part.server_restrictions(self.node, endpoint);
+                self.node.access().describe(endpoint, restrictions, is_partly_open, agents)
+            }),
+            undeclared: self.node.access().is_undeclared(endpoint),
             upstreams,
             unavailable: upstreams - available,
             nodes: listed.nodes,

@@ -3,8 +3,10 @@
 use super::{AgentAccess, WINDOW_DEFAULT_SECONDS, compare_by_name, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
+use crate::node::api::audience::strictness;
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
+use crate::protocols::protection::Restriction;
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use core::cmp::Ordering;
@@ -29,6 +31,9 @@ pub(in crate::node) struct TrafficPart {
     /// The encoded routing keys for which a node has agents both with and without credentials.
     pub(super) partly_open: BTreeSet<String>,
     pub(super) agents: AgentAccess,
+    /// The restrictions of the most open node for each encoded routing key, as the bits of an ACCESS
+    /// frame. Nodes can differ in their endpoints files and their security levels.
+    pub(super) widest: BTreeMap<String, u16>,
 }
 
 /// An endpoint with the values by which it can be ranked.
@@ -66,6 +71,25 @@ impl TrafficPart {
             .filter(|key| is_wanted(key))
             .take(part_endpoint_limit(node));
         self.partly_open = keys.map(|key| key.encode().as_str().into()).collect();
+        if node.cluster.size() > 1 {
+            let keys = node.routes.entries().map(|(key, _)| key).filter(|key| is_wanted(key));
+            let entry = |key: &RouteKey| {
+                (key.encode().as_str().into(), Restriction::to_bits(&own_restrictions(node, key)))
+            };
+            self.widest = keys.take(part_endpoint_limit(node)).map(entry).collect();
+        }
+    }
+
+    /// Returns the server's restrictions for an endpoint, on the node that has the fewest.
+    pub(super) fn server_restrictions(
+        &self,
+        node: &NodeView<'_>,
+        key: &RouteKey,
+    ) -> Vec<Restriction> {
+        let others = self.widest.get(key.encode().as_str());
+        let others = others.map(|bits| Restriction::from_bits(*bits).collect());
+        let own = own_restrictions(node, key);
+        others.filter(|others: &Vec<_>| strictness(others) < strictness(&own)).unwrap_or(own)
     }
 
     /// Returns a node's recent traffic for the endpoints that are most likely to have a problem.
@@ -178,6 +202,13 @@ impl TrafficPart {
         let capacity = MERGED_MAX.saturating_sub(self.partly_open.len());
         self.partly_open.extend(other.partly_open.into_iter().take(capacity));
         self.agents.add(other.agents);
+        for (key, bits) in other.widest {
+            if self.widest.len() < MERGED_MAX || self.widest.contains_key(&key) {
+                let rank = |bits: &u16| strictness(&Vec::from_iter(Restriction::from_bits(*bits)));
+                let known = self.widest.entry(key).or_insert(bits);
+                *known = core::cmp::min_by_key(*known, bits, rank);
+            }
+        }
         self.truncated |= other.truncated;
         self.active = self.active.max(other.active);
         self.total.add(other.total);
@@ -274,6 +305,11 @@ pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream])
     let available = routes.availability(key);
     let total = all.iter().map(|one| u64::from(one.weight)).sum();
     (total, all.iter().map(|one| u64::from(available.available_tunnels(*one))).sum())
+}
+
+fn own_restrictions(node: &NodeView<'_>, key: &RouteKey) -> Vec<Restriction> {
+    let access = node.access();
+    access.restrictions(key, access.agents_of(key.id.as_str(), key.protocol))
 }
 
 /// Returns the maximum number of endpoints in a node's part. It limits the time that the merging

@@ -5,9 +5,7 @@ use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::users::PresentedPassword;
-use crate::access::endpoints::{
-    Authentication, EffectiveRule, Rule, basic_challenge, basic_credentials,
-};
+use crate::access::endpoints::{Authentication, EffectiveRule, basic_challenge, basic_credentials};
 use crate::access::login::wire;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -48,7 +46,8 @@ impl Admission {
     ) -> Result<Credentials, Refusal> {
         let Some(effective) = rule else { return self.port_credentials(&head.fields, known) };
         let rule = effective.authenticating_rule();
-        if rule.allow_list().is_some() {
+        let rules = || effective.rules_for_other_paths().chain([rule]);
+        if rules().any(|rule| rule.allow_list().is_some()) {
             // Not even a trusted proxy can name the user of such an endpoint.
             wire::set_forwarded_identity(&mut head.fields, None);
         }
@@ -58,10 +57,14 @@ impl Admission {
             rule.strip_password(&mut head.fields);
             Ok(if is_preflight { Credentials::Preflight } else { Credentials::NotRequired })
         } else {
-            self.rule_credentials(rule, endpoint, &mut head.fields, known)
+            self.rule_credentials(effective, endpoint, &mut head.fields, known)
         };
+        for other in effective.rules_for_other_paths() {
+            strip_override_headers(&mut head.fields);
+            other.strip_password(&mut head.fields);
+        }
         // The node's password must not reach the agent.
-        if matches!(rule.authentication, Authentication::Basic(_)) {
+        if rules().any(|rule| matches!(rule.authentication, Authentication::Basic(_))) {
             head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_HEADER.as_bytes()));
         }
         credentials
@@ -78,11 +81,10 @@ impl Admission {
     ) -> Result<Credentials, Refusal> {
         let needs_token =
             method != ConnectMethod::Direct && self.config.level_requires_tcp_token(rule);
-        let rule = rule.map(EffectiveRule::authenticating_rule);
         let fields = &mut head.fields;
         if head.method == Method::CONNECT {
             let wants_password =
-                rule.is_some_and(|rule| matches!(rule.authentication, Authentication::Basic(_)));
+                rule.is_some_and(|rule| matches!(rule.authentication(), Authentication::Basic(_)));
             use_proxy_credentials(fields, wants_password);
         }
         if needs_token {
@@ -122,16 +124,17 @@ impl Admission {
 
     fn rule_credentials(
         &self,
-        rule: &Rule,
+        rule: &EffectiveRule<'_>,
         endpoint: &EndpointId,
         fields: &mut Fields,
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
-        match &rule.authentication {
+        match rule.authentication() {
             Authentication::Public => Ok(Credentials::NotRequired),
             Authentication::Token => self.port_credentials(fields, known),
             Authentication::Basic(users) => {
-                let look_up = |text| PresentedPassword::look_up(users, text, &rule.endpoint);
+                let pattern = &rule.authenticating_rule().endpoint;
+                let look_up = |text| PresentedPassword::look_up(users, text, pattern);
                 match take_password(fields).and_then(look_up) {
                     Some((password, check)) => Ok(Credentials::Password(password, check)),
                     None => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),

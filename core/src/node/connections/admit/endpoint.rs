@@ -1,7 +1,7 @@
 //! The single checks of a client request (`spec/access.md`). `Exchange::run_checks` has their
 //! order.
 
-use super::Admission;
+use super::{Admission, ConnectMethod};
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::{EffectiveRule, RuleRejection, Violation};
 use crate::access::quotas::{Limit, Quota};
@@ -23,6 +23,8 @@ pub(in crate::node) enum Refusal {
     ByRule(RuleRejection),
     /// The request has no valid token. The log names the rule or the setting that requires one.
     Token(Reason),
+    /// The endpoint is neither protected nor declared public.
+    Undeclared,
     /// One of the lists of a rule excludes the request.
     ByList(Box<Violation>),
 }
@@ -58,6 +60,38 @@ impl Admission {
         head: &RequestHead,
     ) -> Result<EndpointId, Reason> {
         endpoint_by_host(&self.snapshot.rules.hosts, self.config.public_url.as_ref(), head)
+    }
+
+    /// Returns the rules for the HTTP requests of an endpoint, or for its TCP and UDP calls.
+    #[inline]
+    pub(in crate::node) fn rule(&self, id: &EndpointId, is_raw: bool) -> Option<EffectiveRule<'_>> {
+        let rule = self.snapshot.rules.of(id);
+        if is_raw { self.config.security_level.raw_rule(rule) } else { rule }
+    }
+
+    /// Returns whether a call needs no grant from a rule, because of the way in which it arrives.
+    /// `method` is `None` for an HTTP request.
+    pub(in crate::node) fn is_checked_by_way(
+        &self,
+        rule: Option<&EffectiveRule<'_>>,
+        method: Option<ConnectMethod>,
+    ) -> bool {
+        self.config.checks_every_client()
+            || method.is_some_and(|method| {
+                method == ConnectMethod::Direct || self.config.level_requires_tcp_token(rule)
+            })
+    }
+
+    /// Returns whether a request that has passed an allowlist comes from a proxy that is not trusted.
+    pub(in crate::node) fn is_from_untrusted_proxy(
+        &self,
+        head: &RequestHead,
+        peer: IpAddr,
+    ) -> bool {
+        ["x-forwarded-for", "forwarded", "x-real-ip"]
+            .iter()
+            .any(|name| head.fields.get(name).is_some())
+            && !self.config.is_trusted_proxy(peer)
     }
 
     /// Checks that the connection is within the connection limit and its address's quota.

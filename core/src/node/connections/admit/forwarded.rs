@@ -19,8 +19,11 @@ pub(in crate::node) struct EntryChecks {
 
 impl EntryChecks {
     pub(in crate::node) fn from_headers(headers: &Fields) -> Self {
-        let parse =
-            |text: &[u8]| if text == b"1" { SecurityLevel::One } else { SecurityLevel::Two };
+        let parse = |text: &[u8]| match text {
+            b"1" => SecurityLevel::One,
+            b"2" => SecurityLevel::Two,
+            _ => SecurityLevel::Three,
+        };
         Self {
             has_objects: headers.get(OBJECTS_HEADER).is_some(),
             level: headers.get(LEVEL_HEADER).map(parse),
@@ -31,10 +34,8 @@ impl EntryChecks {
         if self.has_objects {
             headers.push(OBJECTS_HEADER.as_bytes(), b"1");
         }
-        match self.level {
-            Some(SecurityLevel::One) => headers.push(LEVEL_HEADER.as_bytes(), b"1"),
-            Some(SecurityLevel::Two) => headers.push(LEVEL_HEADER.as_bytes(), b"2"),
-            None => {}
+        if let Some(level) = self.level {
+            headers.push(LEVEL_HEADER.as_bytes(), level.number());
         }
     }
 }
@@ -51,18 +52,19 @@ impl Admission {
         if has_level && (entry.has_objects || self.snapshot.registry.rules.is_empty()) {
             return true;
         }
-        let rule = self.snapshot.rules.of(&key.id);
+        let rule = self.rule(&key.id, key.protocol != Protocol::Http);
         let rule = rule.as_ref();
         let misses_rule = !entry.has_objects && rule.is_some_and(EffectiveRule::has_managed_rule);
         let misses_inherit =
             entry.level.is_none() && rule.is_some_and(EffectiveRule::depends_on_inherit);
+        let misses_level = !has_level && rule.is_some_and(EffectiveRule::depends_on_level);
         // An entry node names the user only after it has verified a token for the endpoint.
         let misses_token = !has_level
             && key.protocol == Protocol::Tcp
             && self.config.level_requires_tcp_token(rule)
             && head.fields.get(USER_HEADER).is_none()
             && !self.may_be_direct(key, head);
-        !(misses_rule || misses_inherit || misses_token)
+        !(misses_rule || misses_inherit || misses_level || misses_token)
     }
 
     /// Returns whether a TCP client has connected to a port at which the endpoint needs no token.

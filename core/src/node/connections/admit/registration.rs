@@ -10,7 +10,7 @@ use crate::node::model::access::Access;
 use crate::node::model::config::SecurityLevel;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
-use crate::protocols::protection::{self, Protection, SharingTerms};
+use crate::protocols::protection::{self, Declaration, Protection, SharingTerms};
 use crate::protocols::resume::handshake::{Digest, DurationHeaderName, Secret};
 use crate::protocols::tcp::{PRIVATE_REGISTRATION_SUFFIX, REGISTRATION_SUFFIX};
 use crate::protocols::tunnel::node;
@@ -47,11 +47,19 @@ pub(in crate::node) struct AgentOrigin {
     /// How long the agent had been running when it registered.
     pub(in crate::node) uptime: Option<Duration>,
     pub(in crate::node) protection: Protection,
+    pub(in crate::node) audience: Option<Declaration>,
     /// The agent's own restrictions, as the bits of its latest ACCESS frame.
     pub(in crate::node) restrictions: u16,
     pub(in crate::node) sharing: SharingTerms,
     /// Whether the agent has requested access reports.
     pub(in crate::node) wants_access_reports: bool,
+}
+
+impl AgentOrigin {
+    /// Returns whether the agent may receive the calls that the entry node has not checked.
+    pub(in crate::node) fn is_declared(&self) -> bool {
+        self.audience.is_some() || self.protection >= Protection::Password
+    }
 }
 
 impl Admission {
@@ -97,11 +105,15 @@ impl Admission {
             crate::access::login::wire::announce_support(&mut response.fields);
         }
         let mut sharing = SharingTerms::from_headers(&request.head.fields);
-        if self.config.security_level < SecurityLevel::Two {
+        let audience = Declaration::from_headers(&request.head.fields);
+        let level = self.config.security_level;
+        // A grant must not come back when a protected agent stops.
+        sharing.is_displacement_final |= level >= SecurityLevel::Three;
+        if level < SecurityLevel::Two {
             // Agents without a name may be deliberate replicas.
             sharing.machine = None;
         } else {
-            response.fields.push(protection::SECURITY_LEVEL_HEADER.as_bytes(), b"2");
+            response.fields.push(protection::SECURITY_LEVEL_HEADER.as_bytes(), level.number());
         }
         let origin = AgentOrigin {
             address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),
@@ -117,6 +129,7 @@ impl Admission {
                 }
                 (false, Protocol::Http) => self.http_protection(&request.head),
             },
+            audience,
             restrictions: 0,
             sharing,
             wants_access_reports,

@@ -65,6 +65,8 @@ struct InFlight {
     connect_method: Option<ConnectMethod>,
     /// Whether the request has passed an allowlist or has presented credentials.
     is_restricted: bool,
+    /// Whether the call has passed a check or has a grant, so that any agent may serve it.
+    is_checked: bool,
     /// Whether an error response is an HTML page.
     error_page: ErrorPageState,
     /// What the response must declare in `Vary`.

@@ -12,11 +12,10 @@ use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::interface::host::Port;
-use crate::node::connections::admit::AdmittedRegistration;
+use crate::node::connections::admit::{AdmittedRegistration, AgentOrigin};
 use crate::node::model::config::NodeConfig;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
-use crate::protocols::protection::Protection;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
 
@@ -66,13 +65,16 @@ pub(in crate::node) fn is_splice(config: &NodeConfig, headers: &Fields) -> bool 
 /// Returns the headers with which the owning node opens a splice for the agent at `address`.
 pub(in crate::node) fn splice_headers(
     shortcut: ShortcutHeader,
-    protection: Protection,
+    origin: &AgentOrigin,
     address: SocketAddr,
     token: Option<&Token>,
 ) -> Fields {
     let mut headers = Fields::new();
     shortcut.write_header(&mut headers);
-    protection.write_header(&mut headers);
+    origin.protection.write_header(&mut headers);
+    if let Some(declaration) = origin.audience {
+        declaration.write_header(&mut headers);
+    }
     headers.push(AGENT_ADDRESS_HEADER.as_bytes(), address.to_string().as_bytes());
     if let Some(token) = token {
         headers.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());

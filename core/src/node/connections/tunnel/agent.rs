@@ -170,10 +170,12 @@ impl AgentConnection {
         let Registration { key, origin, .. } = self.registration.as_deref()?;
         let has_stated = origin.wants_access_reports
             || origin.protection != Protection::Unspecified
+            || origin.audience.is_some()
             || origin.sharing.machine.is_some();
         has_stated.then(|| AgentDeclaration {
             key: key.clone(),
             protection: origin.protection,
+            audience: origin.audience,
             restrictions: origin.restrictions,
             sharing: origin.sharing,
             instance: origin.agent_report.instance,

@@ -184,6 +184,7 @@ impl InboundLink {
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         let config = &self.admission.config;
         node::push_instance_id(&mut answer.fields, config.instance_id);
+        crate::protocols::checked::mark(&mut answer.fields, true);
         handshake.limits = super::link_limits(&config.limits);
         let mut tunnel = handshake.into_tunnel(now, answer, &config.identity(), &self.seed);
         tunnel.set_accounting(rpc::Accounting::Link(config.memory.clone()));

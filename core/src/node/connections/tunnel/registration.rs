@@ -11,6 +11,8 @@ use crate::cluster::history::Cause;
 use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::AgentOrigin;
 use crate::node::model::access::Lease;
+use crate::node::model::config::SecurityLevel;
+use crate::protocols::checked;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::ResumeReason;
@@ -67,6 +69,19 @@ impl Registration {
         let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
         fields.retain_by_name(|name| name != rules::USER_HEADER.as_bytes());
         is_admitted
+    }
+
+    /// Returns whether the agent may receive a call, given the entry node's mark. The agent receives
+    /// the mark too, because a reload can withdraw its declaration before the tunnel closes.
+    #[inline]
+    pub(super) fn admit_mark(&self, fields: &mut Fields, level: SecurityLevel) -> bool {
+        match checked::read(fields) {
+            Some(true) => return true,
+            None if level < SecurityLevel::Three => return true,
+            None => checked::mark(fields, false),
+            Some(false) => {}
+        }
+        self.origin.is_declared()
     }
 
     /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of

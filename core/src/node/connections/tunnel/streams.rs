@@ -332,6 +332,17 @@ fn hash(CallId { worker, conn, serial }: CallId) -> u64 {
     numbers.into_iter().fold(0, |hash, number| splitmix64(hash ^ number))
 }
 
+/// Returns the events that refuse a call which its entry node has not checked. Unlike a reset, a
+/// response does not make the entry node wait for another route.
+pub(super) fn refuse_unchecked_call(
+    is_request_complete: bool,
+) -> impl Iterator<Item = StreamEvent> {
+    let response =
+        StreamEvent::Response { head: crate::protocols::checked::build_refusal(), end: true };
+    let stop_sending = StreamEvent::Reset(Reset { reason: Reason::Closed, started: true });
+    core::iter::once(response).chain((!is_request_complete).then_some(stop_sending))
+}
+
 /// Returns the stream reset that rejects a call started by the peer. On this tunnel, the peer may
 /// only receive calls.
 pub(super) const fn refusal_reset(stream: StreamId) -> rpc::Input<CallId> {

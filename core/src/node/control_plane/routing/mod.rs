@@ -27,12 +27,13 @@ use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::event::Event;
 use crate::interface::log_event::LogEvent;
-use crate::node::api::node_view::{AgentProtection, EffectiveAccess, UpstreamHealth};
+use crate::node::api::audience::EffectiveAccess;
+use crate::node::api::node_view::{AgentProtection, UpstreamHealth};
 use crate::node::message::{AgentDeclaration, PendingCall, ToWorker};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
 use crate::node::model::snapshot::Snapshot;
-use crate::protocols::protection::{AccessReport, Protection};
+use crate::protocols::protection::{AccessReport, Declaration, Protection};
 use crate::routing::{PeerHealth, Peers, RouteChange, RouteKey, Routes, ShortKey, Target};
 use balance::Rebalancer;
 use health::Health;
@@ -162,8 +163,15 @@ impl Routing {
         self.precedence.record_declaration(target, declaration);
     }
 
-    pub(super) fn on_agent_restricted(&mut self, target: Target, restrictions: u16) {
-        self.precedence.record_restrictions(target, restrictions);
+    pub(super) fn on_agent_restricted(
+        &mut self,
+        cx: &Context<'_>,
+        target: Target,
+        restrictions: u16,
+    ) {
+        if let Some(key) = self.precedence.record_restrictions(target, restrictions) {
+            self.review_precedence(cx, &key);
+        }
     }
 
     /// Handles a change of the protection that another node advertises for an endpoint.
@@ -176,6 +184,15 @@ impl Routing {
     ) {
         let key = self.precedence.on_peer_protection(key, node, level);
         self.review_precedence(cx, &key);
+    }
+
+    pub(super) fn on_peer_declaration(
+        &mut self,
+        key: ShortKey,
+        node: InstanceId,
+        declaration: Option<Declaration>,
+    ) {
+        self.precedence.on_peer_declaration(key, node, declaration);
     }
 
     /// Handles a change of another node's claim on a generated name.
@@ -203,6 +220,10 @@ impl Routing {
         let registry = &cx.snapshot.registry;
         for rule in registry.rules.changes_since(&before.rules) {
             self.review_rule(cx, rule);
+        }
+        for tenant in registry.suspended.changes_since(&before.suspended) {
+            self.review_rule(cx, tenant);
+            self.review_rule(cx, &format!("{tenant}-*"));
         }
         for key in registry.ports.changes_since(&before.ports) {
             for port in registry.ports.get(key).into_iter().chain(before.ports.get(key)) {
@@ -424,11 +445,18 @@ impl Routing {
         cx: &Context<'_>,
         key: &RouteKey,
         upstreams: &[Target],
-        mut report: AccessReport,
+        report: AccessReport,
     ) {
-        let access = EffectiveAccess::new(cx.config, cx.snapshot, self.routes(), self.agents());
-        report.restrictions = access.restrictions(key);
-        self.precedence.report_access(key, upstreams, report, &mut self.actions);
+        let Context { config, snapshot, .. } = *cx;
+        let routes = self.routes();
+        let access =
+            EffectiveAccess { config, snapshot, routes, agents: self.agents(), history: None };
+        let mut restrictions = BTreeMap::new();
+        for target in upstreams.iter().filter(|target| !target.is_remote()) {
+            let agents = self.precedence.agents_behind(key, *target);
+            restrictions.entry(agents).or_insert_with(|| access.restrictions(key, agents));
+        }
+        self.precedence.report_access(key, upstreams, report, &restrictions, &mut self.actions);
     }
 }
 
@@ -476,6 +504,7 @@ mod tests {
             let declaration = AgentDeclaration {
                 key: key(),
                 protection,
+                audience: None,
                 restrictions: 0,
                 sharing: SharingTerms::default(),
                 instance: None,

@@ -5,10 +5,13 @@ use super::generated_names::GeneratedNames;
 use super::{Action, Actions};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::node::api::audience::Agents;
 use crate::node::api::node_view::AgentProtection;
 use crate::node::message::{AgentDeclaration, ToWorker};
 use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
-use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX};
+use crate::protocols::protection::{
+    AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
+};
 use crate::routing::{EndpointId, RouteChange, RouteKey, Routes, ShortKey, Target};
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
@@ -20,10 +23,12 @@ pub(super) struct Precedence {
     declared_keys: BTreeSet<RouteKey>,
     /// The directory entries of the other nodes.
     peer_protection: BTreeMap<(ShortKey, InstanceId), Protection>,
+    peer_declarations: BTreeMap<(ShortKey, InstanceId), Declaration>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
     long_keys: BTreeMap<ShortKey, RouteKey>,
     /// This node's directory entries.
     advertised_protection: BTreeMap<RouteKey, Protection>,
+    advertised_declarations: BTreeMap<RouteKey, Declaration>,
     standby: BTreeMap<RouteKey, BTreeMap<Target, RouteRole>>,
     /// The local tunnels that stay on standby until they close.
     displaced: BTreeSet<Target>,
@@ -64,10 +69,18 @@ impl Precedence {
     }
 
     /// Records the restrictions that the agent of a tunnel has reported, as the bits of its frame.
-    pub(super) fn record_restrictions(&mut self, target: Target, restrictions: u16) {
-        if let Some((agent, _)) = self.tunnels.get_mut(&target) {
-            agent.restrictions = restrictions;
-        }
+    /// Returns the routing key to review if a reload has removed the allowlist that the agent has
+    /// declared.
+    pub(super) fn record_restrictions(
+        &mut self,
+        target: Target,
+        restrictions: u16,
+    ) -> Option<RouteKey> {
+        let (agent, _) = self.tunnels.get_mut(&target)?;
+        agent.restrictions = restrictions;
+        let has_allowlist = restrictions & Restriction::Networks.bit() != 0;
+        agent.audience.take_if(|declared| *declared == Declaration::Networks && !has_allowlist)?;
+        Some(agent.key.clone())
     }
 
     /// Handles the addition or removal of an upstream before it is applied to `routes`. Returns
@@ -96,6 +109,15 @@ impl Precedence {
         self.peer_protection.insert_or_remove((key.clone(), node), level);
         let long = self.long_keys.get(&key).cloned();
         long.unwrap_or_else(|| RouteKey::decode(key.0))
+    }
+
+    pub(super) fn on_peer_declaration(
+        &mut self,
+        key: ShortKey,
+        node: InstanceId,
+        declaration: Option<Declaration>,
+    ) {
+        self.peer_declarations.insert_or_remove((key, node), declaration);
     }
 
     /// Handles a change of another node's claim on a generated name. Returns the endpoint to review.
@@ -137,6 +159,7 @@ impl Precedence {
             }
         }
         changes.extend(self.advertise_protection(key, &upstreams, best));
+        changes.extend(self.advertise_declaration(key, &upstreams));
         if !upstreams.iter().any(|target| self.tunnels.contains_key(target)) {
             self.declared_keys.remove(key);
             return Review { changes, report: None };
@@ -147,14 +170,18 @@ impl Precedence {
     }
 
     /// Completes `report` for each of the `upstreams`, and sends it if it has changed.
+    /// `restrictions` has those of the server for each kind of agent.
     pub(super) fn report_access(
         &mut self,
         key: &RouteKey,
         upstreams: &[Target],
         mut report: AccessReport,
+        restrictions: &BTreeMap<Agents, Vec<Restriction>>,
         out: &mut Actions,
     ) {
         for &target in upstreams {
+            let of_agent = restrictions.get(&self.agents_behind(key, target));
+            report.restrictions = of_agent.cloned().unwrap_or_default();
             report.standby = self.is_standby(key, target);
             report.name_in_use = self.is_name_in_use(key, target);
             if let Target::Tunnel { worker, conn } = target
@@ -239,6 +266,15 @@ impl Precedence {
         Some(Change::Advertise(entry))
     }
 
+    fn advertise_declaration(&mut self, key: &RouteKey, upstreams: &[Target]) -> Option<Change> {
+        let serving = upstreams.iter().filter(|target| !self.is_standby(key, **target));
+        let widest = serving.filter_map(|target| self.tunnels.get(target)?.0.audience).max();
+        if self.advertised_declarations.insert_or_remove(key.clone(), widest) == widest {
+            return None;
+        }
+        Some(Change::Advertise(DirectoryEntry::Declaration(ShortKey::from_route_key(key), widest)))
+    }
+
     fn end_standby(&mut self, key: &RouteKey, target: Target) {
         if let Some(all) = self.standby.get_mut(key) {
             all.remove(&target);
@@ -310,7 +346,8 @@ impl Precedence {
         let others = routes.upstreams(key).iter().filter(|upstream| upstream.place != target);
         let agents =
             others.filter_map(|other| self.tunnels.get(&other.place)).map(|(agent, _)| agent);
-        let mut peers = agents.filter(|agent| agent.protection == this.protection);
+        let mut peers = agents
+            .filter(|agent| agent.protection == this.protection && agent.audience == this.audience);
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
     }
 
@@ -353,6 +390,22 @@ impl Precedence {
 impl AgentProtection for Precedence {
     fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
         self.protection(key, target) >= Protection::Password
+    }
+
+    fn agents_behind(&self, key: &RouteKey, target: Target) -> Agents {
+        let declaration = match target {
+            Target::Tunnel { .. } => {
+                self.tunnels.get(&target).and_then(|(agent, _)| agent.audience)
+            }
+            Target::Node(instance) => {
+                self.peer_declarations.get(&(ShortKey::from_route_key(key), instance)).copied()
+            }
+        };
+        match declaration {
+            Some(declaration) => Agents::Declared(declaration),
+            None if self.is_protected(key, target) => Agents::Protected,
+            None => Agents::Undeclared,
+        }
     }
 
     fn agent_restrictions(&self, target: Target) -> u16 {

@@ -7,6 +7,7 @@ mod history;
 mod tests;
 mod throttles;
 mod tunnel_losses;
+mod untrusted_proxies;
 
 pub(super) use counters::Count;
 
@@ -37,6 +38,7 @@ use crate::routing::{EndpointId, Peers, Target};
 use history::Refusals;
 use throttles::RefusalLogThrottles;
 use tunnel_losses::TunnelLosses;
+use untrusted_proxies::UntrustedProxies;
 
 /// The metrics, log throttles and traffic statistics of one worker.
 #[derive(Default, Debug)]
@@ -47,6 +49,7 @@ pub(super) struct Reporter {
     limit_hits: LimitHits,
     tunnel_losses: TunnelLosses,
     refusals: Refusals,
+    untrusted_proxies: UntrustedProxies,
 }
 
 impl Reporter {
@@ -172,6 +175,23 @@ impl Reporter {
         } else if self.throttles.throttle(io.now(), &mut event) {
             io.actions.push_back(Action::Note(event));
         }
+    }
+
+    pub(super) fn report_untrusted_proxy(
+        &mut self,
+        io: &mut Io,
+        (endpoint, proxy): (EndpointId, IpAddr),
+    ) {
+        if self.untrusted_proxies.record(io.now(), &endpoint, proxy) {
+            io.events.push(event::Event::UntrustedProxy { endpoint, proxy });
+        }
+    }
+
+    pub(super) fn untrusted_proxies(
+        &self,
+        now: Instant,
+    ) -> impl Iterator<Item = (&EndpointId, IpAddr)> {
+        self.untrusted_proxies.recent(now)
     }
 
     /// Reports a malformed request, unless such requests are flooding the log.

@@ -1,4 +1,4 @@
-//! Lists what security level 2 would change on a server (`spec/protection.md`).
+//! Lists what security level 3 would change on a server (`spec/protection.md`).
 
 use super::context::Context;
 use super::{Outcome, Problem, join_with_commas};
@@ -12,8 +12,17 @@ use std::io;
 #[expect(clippy::unnecessary_wraps, reason = "all checks have the same signature")]
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Some(node) = cx.target.node() else { return Ok(Outcome::FeatureUnused) };
-    if node.config_value("security-level") == Some("2") {
-        return Ok(Outcome::Passed("level 2".into()));
+    let level = node.config_value("security-level").unwrap_or("1");
+    if level == "3" {
+        return Ok(Outcome::Passed("level 3".into()));
+    }
+    let path = shell_quote_path(&node.config_path);
+    let headline =
+        format!("level {level}. With \"security-level: 3\" in {path}, which is recommended:");
+    let usage = cx.admin.as_mut().and_then(|admin| Usage::fetch(admin).ok());
+    let level_three = describe_level_three(usage.as_ref());
+    if level == "2" {
+        return Ok(Outcome::Advice(headline, level_three.into()));
     }
     let mut changes = Vec::new();
     for warning in node.load_and_validate().iter().flat_map(|server| &server.ignored_guards) {
@@ -22,7 +31,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if let Some(why) = cx.admin.as_mut().and_then(fetch_missing_rules) {
         changes.push(format!("a running node would stop admitting anybody: {why}"));
     }
-    let usage = cx.admin.as_mut().and_then(|admin| Usage::fetch(admin).ok());
+    changes.extend(level_three);
     changes.extend(describe_changes(usage.as_ref()));
     if !node.server.join.is_empty() {
         let start = if node.config_value("state-dir").is_some() {
@@ -35,8 +44,6 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
              cluster.join is running"
         ));
     }
-    let path = shell_quote_path(&node.config_path);
-    let headline = format!("level 1. With \"security-level: 2\" in {path}, which is recommended:");
     Ok(Outcome::Advice(headline, changes))
 }
 
@@ -46,8 +53,9 @@ fn fetch_missing_rules(admin: &mut Session) -> Option<String> {
     Some(problems.find(|problem| problem.known_kind() == Some(Kind::RulesMissing))?.message)
 }
 
-/// The names on a running server that level 2 concerns.
+/// The names on a running server that a higher level concerns.
 struct Usage {
+    undeclared_endpoints: BTreeSet<String>,
     open_tcp_endpoints: BTreeSet<String>,
     wide_rules: BTreeSet<String>,
     plain_name_holders: BTreeSet<String>,
@@ -67,6 +75,9 @@ impl Usage {
         let is_wide =
             |rule: &Value| rule["endpoint"].as_str().is_some_and(|name| name.ends_with('*'));
         Ok(Self {
+            undeclared_endpoints: collect_names(&endpoints, "endpoint", |row| {
+                row["undeclared"] == true
+            }),
             open_tcp_endpoints: collect_names(&endpoints, "endpoint", is_open_tcp),
             wide_rules: collect_names(&rules, "endpoint", is_wide),
             plain_name_holders: collect_names(&credentials, "tenant", |row| {
@@ -74,6 +85,18 @@ impl Usage {
             }),
         })
     }
+}
+
+/// Describes what level 3 adds to level 2.
+fn describe_level_three(usage: Option<&Usage>) -> [String; 4] {
+    let closed = format_names("online now", usage.map(|usage| &usage.undeclared_endpoints));
+    [
+        format!("an HTTP endpoint would be closed unless it is protected or has --public{closed}"),
+        "a rule in the endpoints file would add to wider rules, unless it has inherit: false"
+            .into(),
+        "a password or login on a pattern would no longer apply to TCP and UDP endpoints".into(),
+        "a command that widens access as a side effect would need --yes".into(),
+    ]
 }
 
 /// Describes the changes that apply to every server, with the affected names if they are known.

@@ -165,7 +165,8 @@ impl TestTunnel {
         let profile = &subject.profile;
         let ((host, port), path, secure) =
             split_url(&profile.url, &["http"]).map_err(io::Error::other)?;
-        let mut keys = vec![("connect.tunnels", "1".to_owned())];
+        let mut keys =
+            vec![("connect.tunnels", "1".to_owned()), ("service.access.public", "true".into())];
         keys.extend(profile.token.clone().map(|token| ("connect.token", token)));
         let root_cas = profile.root_cas.as_ref().filter(|_| secure);
         keys.extend(root_cas.map(|file| ("connect.tls.root-cas", file.display().to_string())));

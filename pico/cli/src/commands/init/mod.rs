@@ -363,8 +363,8 @@ fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
 fn prompt_security_level(plan: &mut Plan) -> io::Result<()> {
     while !plan.config_values.contains_key(SECURITY_LEVEL_KEY) {
         log::write_stderr(SECURITY_LEVEL_ADVICE);
-        let answer = log::prompt("Security level, 1 or 2 (recommended) [2]: ")?;
-        match validate_value(SECURITY_LEVEL_KEY, if answer.is_empty() { "2" } else { &answer }) {
+        let answer = log::prompt("Security level, 1, 2 or 3 (recommended) [3]: ")?;
+        match validate_value(SECURITY_LEVEL_KEY, if answer.is_empty() { "3" } else { &answer }) {
             Ok(level) => plan.config_values.extend([(SECURITY_LEVEL_KEY, level)]),
             Err(why) => log::write_stderr(&why),
         }
@@ -404,8 +404,8 @@ const ADMIN_ADDRESS_KEY: &str = "admin.bind-addr";
 const GOSSIP_ADDRESS_KEY: &str = "gossip.bind-addr";
 
 const SECURITY_LEVEL_ADVICE: &str = "\
-Security level 2 keeps endpoints from becoming public by accident.
-Choose level 1 only for scripts or nodes that need the defaults of version 0.1.4.";
+At security level 3, an endpoint is closed until its agent or a rule makes it public or protects it.
+Choose a lower level only for scripts, agents or nodes that need the defaults of earlier versions.";
 
 const NOTES: &str = "\
 Writes pico.yaml, tokens.keys and cluster.keys, and prints the DNS records to create. It never
@@ -417,8 +417,8 @@ lines for that web server. Beside any other program, Pico uses port 8443.";
 
 const EXAMPLES: &str = "\
 Examples:
-  pico init example.com --security-level 2
-  pico init example.com --security-level 2 --ports 20000-29999
-  pico init tunnels.example.com --security-level 2 --accept-terms --email ops@example.com
-  pico init tunnels.example.com --security-level 2 --web-server caddy
-  sudo \"$(command -v pico)\" init example.com --security-level 2 --dir /etc/pico";
+  pico init example.com --security-level 3
+  pico init example.com --security-level 3 --ports 20000-29999
+  pico init tunnels.example.com --security-level 3 --accept-terms --email ops@example.com
+  pico init tunnels.example.com --security-level 3 --web-server caddy
+  sudo \"$(command -v pico)\" init example.com --security-level 3 --dir /etc/pico";

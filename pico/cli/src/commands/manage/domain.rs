@@ -1,5 +1,6 @@
 //! `pico domain`.
 
+use super::access_changes::confirmation_flag;
 use super::output::{self, Row, format_details};
 use super::requests::{get, get_if_exists, parse, replace_if_match, warn_if_unchanged};
 use super::{
@@ -25,7 +26,7 @@ pub(super) fn command() -> Command {
         api_command(
             "add",
             "Add a domain, or move it to another endpoint",
-            [host(), endpoint, take],
+            [host(), endpoint, take, confirmation_flag()],
         )
         .aliases(["set", "update"]),
         list_command(
@@ -35,7 +36,7 @@ pub(super) fn command() -> Command {
         ),
         api_command("show", "Show a domain's status and missing DNS records", [host()])
             .alias("status"),
-        api_command("remove", "Remove a domain", [host()]),
+        api_command("remove", "Remove a domain", [host(), confirmation_flag()]),
     ];
     command_group(("domain", "Serve an endpoint on a custom domain"), HELP, actions)
 }

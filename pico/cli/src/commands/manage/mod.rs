@@ -1,5 +1,6 @@
 //! The commands that call the management API (`spec/commands.md`).
 
+mod access_changes;
 pub(super) mod audit;
 mod backup;
 mod backup_file;
@@ -36,6 +37,8 @@ pub(super) fn run<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), F
         return backup::check(matches);
     }
     let session = &mut Session::open::<P>(matches)?;
+    session.is_confirmed =
+        matches!(matches.try_get_one(access_changes::CONFIRMATION_ARG), Ok(Some(true)));
     match name {
         "tenant" => tenant::run(action, matches, session),
         "credential" => credential::run(action, matches, session),

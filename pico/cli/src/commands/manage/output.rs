@@ -27,7 +27,7 @@ pub(super) trait Row: DeserializeOwned {
 pub(super) fn print(matches: &ArgMatches, response: &Value, text: &str) -> Result<(), Failure> {
     let json = matches.get_flag("json").then(|| format!("{response:#}"));
     log::write_stdout(json.as_deref().unwrap_or(text))?;
-    warnings(response).for_each(warn);
+    super::access_changes::print_with_warnings(response);
     Ok(())
 }
 

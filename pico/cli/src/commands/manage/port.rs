@@ -1,5 +1,6 @@
 //! `pico port`.
 
+use super::access_changes::confirmation_flag;
 use super::output::{self, Row};
 use super::requests::{get, send_unconditional};
 use super::{
@@ -23,6 +24,7 @@ pub(super) fn command() -> Command {
         flag("tcp", "Open the port for TCP, which is the default without --udp"),
         flag("udp", "Open the port for UDP"),
         flag("force", "Take a port that is resting or has another holder (operators only)"),
+        confirmation_flag(),
     ];
     let actions = [
         api_command("add", "Give an endpoint a port, unless it has one", add),

@@ -1,7 +1,7 @@
 //! Requests to the management API (`spec/management.md`).
 
-use super::arg_value;
-use crate::commands::admin::{Session, error_code};
+use super::{access_changes, arg_value};
+use crate::commands::admin::{Session, error_body, error_code};
 use clap::ArgMatches;
 use http::Method;
 use pico_core::internal::api::management::Warnings;
@@ -158,7 +158,14 @@ fn send(
 ) -> io::Result<Value> {
     let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
     let body = (!body.is_null()).then(|| body.to_string());
-    let result = session.send(method, target, condition, body);
+    let mut result = session.send(method.clone(), target, condition, body.clone());
+    if let Err(error) = &result
+        && error_code(error) == Some("confirmation_required")
+    {
+        access_changes::confirm(&error_body(error).unwrap_or_default(), session.is_confirmed)?;
+        let separator = if target.contains('?') { '&' } else { '?' };
+        result = session.send(method, &format!("{target}{separator}confirm=true"), condition, body);
+    }
     // An unknown route and an unknown object have the same error code.
     if result.as_ref().is_err_and(is_missing)
         && session.get("/tenants?limit=1").as_ref().is_err_and(is_missing)

@@ -1,5 +1,6 @@
 //! `pico rule`.
 
+use super::access_changes::confirmation_flag;
 use super::output::{self, Row};
 use super::requests::{
     get, get_if_exists, has_warning, parse, replace_if_match, warn, warn_if_unchanged,
@@ -29,13 +30,18 @@ pub(super) fn command() -> Command {
     let about = "Create a rule, or change some of its keys";
     let set = api_command("set", about, [endpoint()].into_iter().chain(setting_flags()))
         .aliases(["create", "add"])
+        .arg(confirmation_flag().help_heading(None))
         .override_usage("pico rule set <ENDPOINT> <OPTIONS>")
         .group(ArgGroup::new("keys").args(ids).required(true).multiple(true));
     let actions = [
         set,
         list_command("List the rules", tenant_filter_flag(), &["active", "overridden", "conflict"]),
         api_command("show", "Show a rule, without its passwords", [endpoint()]),
-        api_command("delete", "Delete a rule with all its restrictions", [endpoint()]),
+        api_command(
+            "delete",
+            "Delete a rule with all its restrictions",
+            [endpoint(), confirmation_flag()],
+        ),
     ];
     command_group(
         ("rule", "Restrict an endpoint by login, password, network, method or path"),
@@ -116,8 +122,8 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let saved = replace_if_match(session, &rule_api_path(name), body["etag"].as_str(), &body)?;
     output::print_object::<Rule>(matches, &saved)?;
     warn_if_unchanged(current.as_ref(), &saved);
-    // Only a node at security level 2 reports the resulting credentials.
-    if has_warning(&saved, "credentials_changed") {
+    // Older nodes report the result only at security level 2, or not at all.
+    if has_warning(&saved, "credentials_changed") || !saved["access_changes"].is_null() {
         return Ok(());
     }
     if had_users && body["access"].is_null() && saved["inherit"] == true {
@@ -276,10 +282,11 @@ set changes only the keys that you name, and replaces their lists. --user NAME a
 password, or reads it from standard input. A password can be a bcrypt hash.
 
 With --inherit, a rule adds to the rule for 'NAME-*' and to the server's endpoints file. That is the
-default for new rules at security level 2. With --unset inherit, it replaces the rule for 'NAME-*'.
+default for new rules at security levels 2 and 3. With --unset inherit, it replaces the rule for 'NAME-*'.
 
 Examples:
   pico rule set acme-api --networks 192.0.2.0/24,198.51.100.7
   pico rule set acme-api --user ann --unset networks
   pico rule set acme-app --allow '*@example.com' --public-paths '/hooks/*'
+  pico rule set acme-blog --user ann --protected-paths '/admin/*'
   pico rule set 'acme-*' --users-file acme.htpasswd";

@@ -9,6 +9,10 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
         let paths = access.public_paths.join(", ");
         lines.push(format!("Public     {name}the agent requires no credentials for {paths}"));
     }
+    if !access.protected_paths.is_empty() {
+        let paths = access.protected_paths.join(", ");
+        lines.push(format!("Public     {name}the agent protects only {paths}"));
+    }
     if access.restrictions.contains(&Restriction::PublicPaths) {
         lines.push(format!("Public     {name}the server requires no credentials for some paths"));
     }
@@ -19,9 +23,26 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
 }
 
 fn describe(service: &str, access: &ListenerAccess) -> String {
-    let has = |restriction| access.restrictions.contains(&restriction);
-    if access.standby {
+    if access.takes_over {
+        let clients = describe_clients(service, access);
+        return format!(
+            "nobody while another agent serves this name; then this one takes over for {clients}"
+        );
+    } else if access.standby {
         return "nobody: a better protected agent, or another machine, has taken this name".into();
+    }
+    let clients = describe_clients(service, access);
+    let is_served = !access.restrictions.contains(&Restriction::Blocked);
+    // Clients can also reach the name through the other agent, whose rules are unknown.
+    let varies = access.shared && is_served && !access.restrictions.is_empty();
+    format!("{}{clients}", if varies { VARIES_BY_AGENT_MESSAGE } else { "" })
+}
+
+fn describe_clients(service: &str, access: &ListenerAccess) -> String {
+    let has = |restriction| access.restrictions.contains(&restriction);
+    if has(Restriction::Undeclared) {
+        let exception = if has(Restriction::PublicPaths) { ", except for some paths" } else { "" };
+        return format!("nobody{exception}: {UNDECLARED_MESSAGE}");
     }
     if has(Restriction::Blocked) && service.starts_with("udp://") {
         return UDP_NEEDS_PORT_MESSAGE.into();
@@ -48,15 +69,12 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
     };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
     let denied = if has(Restriction::Denylist) { "; some networks are denied" } else { "" };
-    // Clients can also reach the name through the other agent, whose rules are unknown.
-    let scope =
-        if access.shared && !access.restrictions.is_empty() { VARIES_BY_AGENT_MESSAGE } else { "" };
-    format!(
-        "{scope}{clients}{requests}{denied}{}",
-        if access.complete { "" } else { OLDER_SERVER_MESSAGE }
-    )
+    let unknown = if access.complete { "" } else { OLDER_SERVER_MESSAGE };
+    format!("{clients}{requests}{denied}{unknown}")
 }
 
+const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, --basic-auth or \
+    --allow (in a file: access.public: true)";
 const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, pico port \
     add --udp, or the server's proxy.udp), and a rule with access: public if the server would require credentials";
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; this one admits ";

@@ -41,7 +41,16 @@ pub(super) fn inspector_event(url: &str) -> String {
 
 /// Formats the `access` event, which describes who can reach a listener.
 pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAccess) -> String {
-    let ListenerAccess { restrictions, complete, shared, standby, public_paths, .. } = access;
+    let ListenerAccess {
+        restrictions,
+        complete,
+        shared,
+        standby,
+        takes_over,
+        public_paths,
+        protected_paths,
+        ..
+    } = access;
     let is_public = !standby
         && restrictions
             .iter()
@@ -50,9 +59,11 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
         "clients": if is_public { "anyone" } else { "restricted" },
         "restrictions": restrictions.iter().map(|restriction| restriction.name()).collect::<Vec<_>>(),
         "public_paths": public_paths,
+        "protected_paths": protected_paths,
         "complete": complete,
         "shared": shared,
         "standby": standby,
+        "takes_over": takes_over,
     });
     with_timestamp(listener_event("access", endpoint, service, fields))
 }

@@ -34,6 +34,12 @@ impl EndpointAccess {
 /// Describes who may connect, if the node has reported that.
 pub(super) fn describe_access(row: &Row) -> Option<String> {
     let access = row.access.as_ref()?;
+    if access.iter().any(|name| name == "undeclared") {
+        let is_blocked = access.iter().any(|name| name == "blocked");
+        return Some(
+            if is_blocked { "nobody (needs --public)" } else { "only public paths" }.into(),
+        );
+    }
     let names = access.iter().filter(|name| *name != "denylist").map(|name| match &**name {
         "agent" => "agent's credentials",
         "networks" => "some networks",

@@ -1,7 +1,7 @@
-//! `pico explain`: shows what happened to a recent failed or slow request.
+//! `pico explain`: shows what happened to a recent failed or slow request, or who can reach a URL.
 
 use super::units::{format_age, format_size};
-use super::{missing, traffic, view};
+use super::{audience, missing, traffic, view};
 use crate::commands::admin::{self, Session};
 use crate::commands::flag;
 use crate::commands::table::{format_key_values, terminal_width};
@@ -18,24 +18,32 @@ use pico_io::sys::platform::Platform;
 use std::io;
 
 pub(in crate::commands) fn command() -> Command {
-    let id = "The X-Request-Id header of the request, or the request_id of an error response";
+    let id = "A URL or an endpoint, or a request's X-Request-Id header or request_id";
     Command::new("explain")
-        .about("Show the route, timings and cause of a recent failed or slow request")
+        .about("Show who can reach a URL, or why a recent request failed or was slow")
         .after_help(HELP)
-        .arg(Arg::new("id").value_name("REQUEST_ID").required(true).help(id))
+        .arg(Arg::new("id").value_name("URL|REQUEST_ID").required(true).help(id))
         .arg(flag("json", "Print the raw JSON response"))
         .args(admin::arguments())
 }
 
 pub(in crate::commands) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let id = matches.get_one::<String>("id").map_or("", |id| id.trim());
+    if id.contains("://") {
+        return audience::explain(&mut Session::open::<P>(matches)?, id, matches.get_flag("json"));
+    }
     if !(1..=128).contains(&id.len()) {
         return Err(Refusal("expected a request ID of 1 to 128 characters".into()).into());
     }
     let target = format!("/status/requests/{}", utf8_percent_encode(id, NON_ALPHANUMERIC));
-    let json = traffic::fetch_traffic(&mut Session::open::<P>(matches)?, &target)?;
+    let session = &mut Session::open::<P>(matches)?;
+    let json = traffic::fetch_traffic(session, &target)?;
     let found: Envelope<Requests> = view::parse_response(&json)?;
     let requests = found.fields.requests;
+    // A host name or an endpoint ID has the same form as a request ID.
+    if requests.is_empty() && audience::explain(session, id, matches.get_flag("json")).is_ok() {
+        return Ok(());
+    }
     let warning = missing::warning(&found.missing);
     if matches.get_flag("json") {
         log::write_stdout(&json)?;
@@ -126,8 +134,11 @@ const UNKNOWN_REQUEST_MESSAGE: &str = "Nodes keep only the latest requests that 
     pico status failures lists the latest ones.";
 
 const HELP: &str = "\
-Searches all nodes of the cluster. Exits with status 1 if no node has a record of the request.
-pico status failures lists recent requests with their IDs.
+For a URL, a host name or an endpoint, shows who can reach it, and the rule or flag behind each
+condition. For a request ID, shows the route, the timings and the cause, and exits with status 1 if
+no node has a record of the request. pico status failures lists recent requests with their IDs.
 
-Example:
+Examples:
+  pico explain https://shop.example.com/admin
+  pico explain tcp://example.com:20417
   pico explain 9f2c41d07a3be815";

@@ -1,5 +1,6 @@
 //! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
+mod audience;
 mod certificates;
 mod endpoint_access;
 pub(super) mod explain;

@@ -17,6 +17,15 @@ let clockOffset = 0;
 /** The node requires a token, or has rejected the stored one. */
 export class Unauthorized extends Error {}
 
+/** The node refuses a change until the user accepts the `access_changes` in `body`. */
+export class ConfirmationRequired extends Error {
+  /** `confirm` repeats the request, and returns its response body. */
+  constructor(body, confirm) {
+    super(body.error);
+    Object.assign(this, { body, confirm });
+  }
+}
+
 export const storedToken = () => sessionStorage.getItem(TOKEN_KEY);
 
 export function storeToken(token) {
@@ -52,6 +61,10 @@ export async function fetchFromNode(target, { token = storedToken(), ...options 
 export async function send(method, target, fields, condition = {}) {
   const headers = { "content-type": "application/json", ...condition };
   const { ok, body } = await request(target, { method, headers, body: JSON.stringify(fields) });
+  if (body.code === "confirmation_required") {
+    const confirmed = `${target}${target.includes("?") ? "&" : "?"}confirm=true`;
+    throw new ConfirmationRequired(body, () => send(method, confirmed, fields, condition));
+  }
   if (!ok) throw new Error(body.error);
   return body;
 }

@@ -1,6 +1,6 @@
 // The dialogs that change objects. They are outside the view, so a refresh does not disturb them.
 
-import { Unauthorized, identity } from "./api.js";
+import { ConfirmationRequired, Unauthorized, identity } from "./api.js";
 import { detail } from "./components.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
@@ -58,6 +58,20 @@ const closeButton = (label) => button(label, ({ target }) => closeDialog(target.
 
 export const showMessage = (title, content) => openDialog(title, content, closeButton("Close"));
 
+/** Lists the addresses that a request opens or closes. */
+function accessChanges({ access_changes: changes, access_changes_total: total }) {
+  if (!changes) return null;
+  const item = ({ address, before, after, warning_code: code }) =>
+    h("li", { class: code && "warn" }, h("span", { class: "name" }, address), `: ${before} → ${after}`);
+  return h("ul", {}, changes.map(item), total > changes.length && h("li", {}, `and ${total - changes.length} more addresses`));
+}
+
+/** Returns the warnings of a response that its list of addresses does not show. */
+function otherWarnings({ warnings = [], warning_codes: codes, access_changes: changes = [] }) {
+  const isListed = (code) => changes.some((change) => change.warning_code === code);
+  return warnings.filter((_, at) => !isListed(codes?.[at])).map((text) => h("p", { class: "notice warn" }, sentence(text)));
+}
+
 /**
  * Opens a form. `submit` sends its values and returns the response, and `result` can return content
  * to show afterward. After an error, the form stays open.
@@ -72,10 +86,15 @@ export function openForm({ title, fields, verb = "Save", isDangerous = false, su
     try {
       const response = await submit(Object.fromEntries(new FormData(event.target)));
       closeDialog(dialog);
-      const warnings = (response.warnings ?? []).map((text) => h("p", { class: "notice warn" }, sentence(text)));
       const content = result?.(response);
-      if (content || warnings.length > 0) showMessage(`${title}: done`, [content, warnings]);
+      if (content || response.warnings?.length > 0) showMessage(`${title}: done`, [content, accessChanges(response), otherWarnings(response)]);
     } catch (error) {
+      if (error instanceof ConfirmationRequired) {
+        closeDialog(dialog);
+        const fields = [h("p", {}, "This change widens access as a side effect. Nothing has changed yet."), accessChanges(error.body)];
+        openForm({ title, fields, verb: "Widen access", isDangerous: true, submit: error.confirm, result });
+        return;
+      }
       if (!(error instanceof Unauthorized)) problem.replaceChildren(h("span", {}, sentence(error.message)));
       for (const one of buttons) one.disabled = false;
       problem.scrollIntoView({ block: "nearest" });

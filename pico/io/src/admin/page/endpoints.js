@@ -18,6 +18,7 @@ const RESTRICTIONS = { agent: "agent's credentials", networks: "some networks", 
 /** Describes who may connect to an online endpoint. */
 export function accessText({ access }) {
   if (!access) return access;
+  if (access.includes("undeclared")) return access.includes("blocked") ? "nobody (needs --public)" : "only public paths";
   const names = access.filter((name) => name !== "denylist").map((name) => RESTRICTIONS[name] ?? name);
   return (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (some networks denied)" : "");
 }

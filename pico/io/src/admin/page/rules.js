@@ -33,6 +33,7 @@ const RULE_COLUMNS = [
   { label: "Access", cell: (rule) =>
     [!rule.access && inherits(rule) ? "Inherited" : ACCESS_MODES[rule.access ?? ""], detail((rule.users ?? rule.allow)?.join(", ")),
       detail(rule["public-paths"] && `Public: ${rule["public-paths"].join(", ")}`),
+      detail(rule["protected-paths"] && `Only for: ${rule["protected-paths"].join(", ")}`),
       detail(rule["cors-preflight"] && "CORS preflights are public"), detail(rule.passthrough && "TLS passthrough")] },
   { label: "Networks", cell: (rule) =>
     [allowlist(rule, "networks"), detail(rule["deny-networks"] && `Except ${rule["deny-networks"].join(", ")}`)] },
@@ -63,6 +64,7 @@ function editRule(rule) {
     h("div", { class: "pairs" },
       listField("Public paths", "public-paths", "These need no credentials", "None"),
       switchField("CORS preflights", "cors-preflight", "Need credentials", "Public")),
+    listField("Protected paths", "protected-paths", "The users, logins and networks of this rule apply only to these paths"),
     h("div", { class: "pairs" },
       listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
       listField("Denied networks", "deny-networks", "Refused even if they are allowed", "None")),

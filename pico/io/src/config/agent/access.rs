@@ -27,6 +27,8 @@ pub(crate) struct ServiceAccess {
     /// Whether a TCP listener admits only the agent's own user, and an HTTP listener only those who
     /// have opened its link.
     pub(super) private: bool,
+    /// Whether the owner has declared the endpoint public.
+    pub(super) public: bool,
     link_lifetime: Option<Duration>,
 }
 
@@ -53,6 +55,9 @@ impl Agent {
         endpoint: &EndpointId,
     ) -> Result<ListenerRule, String> {
         let conflict = match (access.private, access.is_set("allow"), access.is_set("users-file")) {
+            (true, ..) | (_, true, _) | (.., true) if access.public => {
+                "public: conflicts with a password, access.allow (--allow) and access.private (--private)"
+            }
             (true, true, _) => "private: conflicts with access.allow (--allow)",
             (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
             (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
@@ -94,7 +99,8 @@ impl Agent {
         let mut keys = std::mem::take(&mut access.keys);
         let warnings = KEYS.iter().flat_map(|key| key.warnings(&mut keys));
         self.warnings.extend(warnings.map(|why| format!("{endpoint}: access.{why}")));
-        let rule = keys.validate(endpoint.into(), users.is_some(), false);
+        // The secret of a link is generated later, so an empty list of users stands in for it.
+        let rule = keys.validate(endpoint.into(), users.is_some() || link.is_some(), false);
         let mut rule = rule.map_err(|why| why.to_string())?;
         if !has_login {
             rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
@@ -133,6 +139,7 @@ impl ServiceAccess {
             }
             (_, Some(key)) => key.set_lenient(&mut self.keys, text)?,
             ("private", None) => self.private = flag(text)?,
+            ("public", None) => self.public = flag(text)?,
             ("link-lifetime", None) => self.link_lifetime = Some(parse_long_duration(text)?),
             (_, None) => {
                 // The caller reports a key without a row. Any other row needs its own arm here.

@@ -48,10 +48,11 @@ impl ListenerSettings {
             host_header: _,
             tls: _,
             health: _,
-            access: _,
+            access,
             spa: _,
             public_port: _,
         } = self;
+        listener.public = access.public;
         listener.forwarded_host = *forwarded_host;
         listener.retry_for = *retry_for;
         listener.headers.clone_from(headers);

@@ -173,6 +173,13 @@ const ROWS: &[ListenerKey] = &[
         )
         .set_by_name(set_access)
         .place(Access, &[Http, Folder, Tcp], &[Agent, Listener]),
+    key("access.public", "true|false", "false")
+        .help(
+            "Declare that anyone may use the endpoint, which a server at security level 3 \
+             otherwise keeps closed. The server's rules and tokens still apply",
+        )
+        .set_by_name(set_access)
+        .place(Access, &[Http, Folder, Tcp, Udp], &[Agent, Listener]),
     key("access.link-lifetime", "DURATION", "(24h)")
         .help("Time after which the link of a private HTTP listener expires")
         .set_by_name(set_access)
@@ -183,7 +190,8 @@ const ROWS: &[ListenerKey] = &[
 pub(super) const CERTIFICATE_KEYS: &[Key<ListenerSettings>] = client_tls!("tls", tls);
 
 /// The order of the `access` keys in help and `pico config show`. Any other keys follow.
-const ACCESS_ORDER: [&str; 10] = [
+const ACCESS_ORDER: [&str; 12] = [
+    "access.public",
     "access.methods",
     "access.paths",
     "access.networks",
@@ -193,6 +201,7 @@ const ACCESS_ORDER: [&str; 10] = [
     "access.link-lifetime",
     "access.allow",
     "access.public-paths",
+    "access.protected-paths",
     "access.cors-preflight",
 ];
 

@@ -73,6 +73,14 @@ impl Agent {
         } else {
             Target::Tcp(Address::new(&listener.endpoint, &listener.service))
         };
+        if access.public && access.private {
+            return Err(
+                "access.public: conflicts with access.private (--private); set only one of them"
+                    .into(),
+            );
+        } else if access.public {
+            self.warnings.push(format!("{}: {PUBLIC_ONLY_HTTP}", listener.endpoint));
+        }
         let rule = self.compile_rule(access, &listener.endpoint, None)?;
         self.add_listener(listener, target, settings, rule).map_err(|why| why.concat())
     }
@@ -187,3 +195,6 @@ const NO_PROXY_PROTOCOL_FOR_UDP: &str = "applies only to TCP listeners; a UDP se
     the client's address, so filter clients with access.networks or access.deny-networks";
 pub(super) const ONLY_TCP: &str =
     "applies only to TCP listeners; an HTTP service gets the client's address in X-Forwarded-For";
+
+const PUBLIC_ONLY_HTTP: &str = "access.public (--public) opens only HTTP endpoints; to admit \
+    clients without a token, use --public-port, or a rule with access: public";

@@ -102,8 +102,11 @@ impl Server {
         let tcp = self.fixed_ports.iter().map(|port| ("proxy.tcp", port));
         let all = tcp.chain(self.udp_ports.iter().map(|port| ("proxy.udp", port)));
         let rules = self.node.endpoints.rules();
-        let closed =
-            all.filter(move |(_, port)| rules.closes_ports(&port.endpoint, &self.node.tokens));
+        let requires_tokens = self.node.tokens.contains(&pico_core::host::Port::Proxy);
+        let closed = all.filter(move |(_, port)| {
+            let rule = self.options.security_level.raw_rule(rules.of(&port.endpoint));
+            rule.map_or(requires_tokens, |rule| rule.closes_ports(requires_tokens))
+        });
         closed.map(|(key, FixedPort { address, endpoint, .. })| {
             format!(
                 "{key}: {address} rejects all connections, because it cannot check tokens, \

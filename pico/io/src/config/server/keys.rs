@@ -464,13 +464,14 @@ const CLUSTER: &[Key<Server>] = &[
 ];
 
 /// The key that selects safer defaults than those of earlier releases.
-const SECURITY_LEVEL: &[Key<Server>] = &[key("security-level", "1|2!", "1")
+const SECURITY_LEVEL: &[Key<Server>] = &[key("security-level", "1|2|3!", "1")
     .help(
-        "Level 2 is recommended: it adds defaults and refusals that keep endpoints from becoming \
-           public by accident. pico doctor lists what it would change",
+        "Level 3 is recommended: an endpoint is closed unless it is protected or declared public. \
+         pico doctor lists what a higher level would change",
     )
     .set(|s, text| {
-        let known = [("1", SecurityLevel::One), ("2", SecurityLevel::Two)];
+        let known =
+            [("1", SecurityLevel::One), ("2", SecurityLevel::Two), ("3", SecurityLevel::Three)];
         parse_keyword(text, &known).map(|found| s.options.security_level = found)
     })];
 

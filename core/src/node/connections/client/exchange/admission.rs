@@ -112,7 +112,7 @@ impl Exchange {
     /// of its token, its endpoint and its tenant.
     fn run_checks(
         &mut self,
-        client: &Client,
+        client: &mut Client,
         candidate: &mut UnadmittedCall,
     ) -> Result<(), Interruption> {
         let UnadmittedCall {
@@ -136,14 +136,26 @@ impl Exchange {
         let endpoint = endpoint.as_ref().map_err(invalid)?;
         self.check_session(login_route)?;
         admission.check_endpoint_available(endpoint, is_tcp)?;
-        let rule = admission.snapshot.rules.of(endpoint);
+        let rule = admission.rule(endpoint, is_tcp);
+        let rule = if is_tcp { rule } else { rule.map(|rule| rule.for_path(head)) };
         let rule = rule.as_ref();
         admission.check_client_address(rule, head, client.peer.ip())?;
         login::intercept_login_path(login_route)?;
         check_path_and_method(rule, head, is_tcp)?;
+        // The last check refuses the request unless it has the credentials that these require.
+        self.request.is_checked = admission.is_checked_by_way(rule, self.request.connect_method)
+            || rule.is_some_and(|rule| rule.grants((!is_tcp).then_some(head)));
         if let Some(call) = &mut self.request.call {
             let address = client.config.client_address(client.peer.ip(), &head.fields);
-            call.admitted = Some(AdmittedRequest::new(head, is_tcp, core::iter::once(address)));
+            let mut admitted = AdmittedRequest::new(head, is_tcp, core::iter::once(address));
+            admitted.needs_declaration = !self.request.is_checked;
+            call.admitted = Some(admitted);
+        }
+        if rule.is_some_and(EffectiveRule::has_allowlist)
+            && admission.is_from_untrusted_proxy(head, client.peer.ip())
+        {
+            let proxy = client.peer.ip().to_canonical();
+            client.actions.push_back(Action::UntrustedProxy(Box::new((endpoint.clone(), proxy))));
         }
         self.check_credentials(client, rule, endpoint, head)
     }

@@ -2,14 +2,16 @@
 //! (`spec/errors.md`).
 
 use super::Exchange;
-use crate::access::endpoints::{EndpointPattern, Violation};
+use crate::access::endpoints::admitted::AdmittedRequest;
+use crate::access::endpoints::{EffectiveRule, EndpointPattern, Violation};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::log_event::{LogEvent, describe_refusal};
 use crate::interface::resource_limit::ResourceLimit;
-use crate::node::connections::admit::Refusal;
+use crate::node::connections::admit::{Admission, Refusal};
 use crate::node::connections::client::Client;
 use crate::node::connections::connection::Action;
+use crate::protocols::checked;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -54,6 +56,10 @@ impl Exchange {
                 self.refuse_with_message(client, Reason::QuotaExceeded, &limit);
             }
             Refusal::Token(reason) => self.refuse_token(client, endpoint.as_ref(), reason),
+            Refusal::Undeclared => {
+                self.set_refused_by(describe_refusal("security-level", "public"));
+                self.refuse_with_message(client, Reason::Forbidden, &UNDECLARED_MESSAGE);
+            }
             Refusal::ByList(violation) => {
                 let Violation { rule, key, rejection: (reason, hint) } = *violation;
                 let why = local_response::default_error_message(&reason);
@@ -74,18 +80,35 @@ impl Exchange {
         }
     }
 
+    /// Replaces the response with which the tunnel's node refuses an unchecked call. Returns `false`
+    /// for any other response.
+    pub(super) fn intercept_unchecked_refusal(
+        &mut self,
+        client: &mut Client,
+        head: &ResponseHead,
+    ) -> bool {
+        let is_refused = checked::is_refusal(head)
+            && self.request.call.as_ref().is_some_and(|call| call.awaits_response());
+        if is_refused {
+            self.deny(client, None, Refusal::Undeclared);
+        }
+        is_refused
+    }
+
     /// Refuses a request without a valid token, and records what requires the token.
     #[cold]
     fn refuse_token(&mut self, client: &mut Client, endpoint: Option<&EndpointId>, reason: Reason) {
         if !reason.is_denial() {
             return self.refuse(client, reason);
         }
-        let rule = endpoint.and_then(|id| client.admission.snapshot.rules.of(id));
-        if client.config.level_requires_tcp_token(rule.as_ref()) {
+        let rule = endpoint.and_then(|id| self.current_rule(&client.admission, id));
+        if self.request.connect_method.is_some()
+            && client.config.level_requires_tcp_token(rule.as_ref())
+        {
             self.set_refused_by("security-level".into());
             return self.refuse_with_message(client, reason, &TCP_TOKEN_MESSAGE);
         }
-        let rule = rule.map(|rule| rule.authenticating_rule()).filter(|rule| rule.states_access());
+        let rule = rule.filter(EffectiveRule::states_access).map(|rule| rule.authenticating_rule());
         self.set_refused_by(match rule {
             Some(rule) => describe_rule(&rule.endpoint, "access"),
             None => "proxy.auth".into(),
@@ -100,11 +123,25 @@ impl Exchange {
         endpoint: Option<EndpointId>,
         reason: Reason,
     ) {
-        let rule = endpoint.as_ref().and_then(|id| client.admission.snapshot.rules.of(id));
+        let rule = endpoint.as_ref().and_then(|id| self.current_rule(&client.admission, id));
         let Some(rule) = rule.map(|rule| rule.authenticating_rule()) else { return };
         let pattern = rule.endpoint.clone();
         let key = rule.credentials_key();
         self.log_refusing_key(client, endpoint, &pattern, key, reason);
+    }
+
+    /// Returns the rules for the protocol and the path of the request in flight.
+    fn current_rule<'a>(
+        &self,
+        admission: &'a Admission,
+        id: &EndpointId,
+    ) -> Option<EffectiveRule<'a>> {
+        let rule = admission.rule(id, self.request.connect_method.is_some())?;
+        let admitted = self.request.call.as_ref().and_then(|call| call.admitted.as_ref());
+        Some(match admitted.and_then(AdmittedRequest::to_head) {
+            Some(head) => rule.for_path(&head),
+            None => rule,
+        })
     }
 
     fn log_refusing_key(
@@ -300,6 +337,7 @@ fn describe_rule(rule: &EndpointPattern, key: &str) -> String {
     describe_refusal(&format!("rule {}", rule.as_str()), key)
 }
 
+const UNDECLARED_MESSAGE: &str = "this endpoint is not public";
 const TCP_TOKEN_MESSAGE: &str = "on this server, a TCP endpoint requires a token that covers it, \
     unless its rule has access: public";
 

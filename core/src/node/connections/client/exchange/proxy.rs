@@ -13,6 +13,8 @@ use crate::node::connections::client::forward::{self, RequestContext};
 use crate::node::connections::connection::Action;
 use crate::node::message::PendingCall;
 use crate::node::model::access::Access;
+use crate::node::model::config::SecurityLevel;
+use crate::protocols::checked;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
@@ -27,7 +29,7 @@ impl Exchange {
     /// Rewrites the head of a request that has passed all checks, and starts its call.
     pub(super) fn start_call(&mut self, client: &mut Client, candidate: UnadmittedCall) {
         let UnadmittedCall { endpoint, mut head, kind, local_response, .. } = candidate;
-        let InFlight { call, token, login, grpc, .. } = &mut self.request;
+        let InFlight { call, token, login, grpc, is_checked, .. } = &mut self.request;
         let (Some(call), Ok(endpoint)) = (call, endpoint) else { return };
         let access = token.as_ref().and_then(|token| token.access());
         if let Some(subject) =
@@ -42,12 +44,17 @@ impl Exchange {
             client.actions.push_back(Action::LimitReached(ResourceLimit::Memory, Some(endpoint)));
             return self.refuse_with_message(client, Reason::Overloaded, &MEMORY_MESSAGE);
         }
+        // Every level marks its checked calls, so that the nodes can switch to level 3 one by one.
+        let needs_mark = *is_checked || client.config.security_level >= SecurityLevel::Three;
         let (version, end, upgrade) = match kind {
             CallKind::Http { version, end, upgrade } => (version, end, upgrade),
             CallKind::Tcp(mut head) => {
                 if let Some(access) = access {
                     head.fields
                         .push(rules::USER_HEADER.as_bytes(), access.user_digest().as_bytes());
+                }
+                if needs_mark {
+                    checked::mark(&mut head.fields, *is_checked);
                 }
                 let key = RouteKey { protocol: Protocol::from_request(&head), id: endpoint };
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
@@ -83,6 +90,9 @@ impl Exchange {
         }
         if !(end || upgrade || *grpc) {
             head.fields.push(rules::DUPLEX_HEADER.as_bytes(), b"1");
+        }
+        if needs_mark {
+            checked::mark(&mut head.fields, *is_checked);
         }
         if let Some(login) = login {
             login.write_user_headers(&mut head.fields);
@@ -201,7 +211,8 @@ impl Exchange {
     ) {
         if let StreamEvent::Response { head, .. } = &mut event
             && serial == self.serial
-            && (self.request.is_exempt_preflight && self.answer_preflight(client, head)
+            && (self.intercept_unchecked_refusal(client, head)
+                || self.request.is_exempt_preflight && self.answer_preflight(client, head)
                 || client.admission.snapshot.login.is_some()
                     && self.intercept_response(client, head)
                 || self.replace_agent_error(client, head))

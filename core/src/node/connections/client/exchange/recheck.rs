@@ -8,6 +8,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::node::connections::admit::{ConnectMethod, Refusal};
 use crate::node::connections::client::Client;
+use crate::node::model::config::SecurityLevel;
 use crate::node::model::login::Error;
 use crate::routing::EndpointId;
 
@@ -29,7 +30,7 @@ impl Exchange {
             self.end_session(client, &Error::SessionEnded);
             return true;
         }
-        let rule = client.admission.snapshot.rules.of(&key.id);
+        let rule = client.admission.rule(&key.id, self.request.connect_method.is_some());
         let rule = rule.as_ref();
         let Err(cause) = admitted.recheck(rule, self.recheck_context(client, rule)) else {
             self.request.is_restricted |= rule.is_some_and(EffectiveRule::has_private_allowlist);
@@ -60,6 +61,8 @@ impl Exchange {
         RecheckContext {
             requires_token: is_required_by_level
                 || client.config.token_ports.contains(&Port::Proxy),
+            requires_grant: client.config.security_level >= SecurityLevel::Three
+                && !client.admission.is_checked_by_way(rule, self.request.connect_method),
             has_token: if is_required_by_level { has_any_token } else { self.has_client_token() },
             user: self.session().map(|session| &session.user),
             now: None,
@@ -72,6 +75,7 @@ impl Exchange {
         call.admitted = None;
         let refusal = match cause {
             Withdrawal::List(violation) => Refusal::ByList(violation),
+            Withdrawal::Grant => Refusal::Undeclared,
             Withdrawal::Token => Refusal::Token(Reason::Unauthenticated),
             Withdrawal::Password => Refusal::ByRule(basic_challenge(endpoint.as_str())),
             Withdrawal::Visitor(reason) => Refusal::ByRule((reason, None)),

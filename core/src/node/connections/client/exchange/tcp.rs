@@ -80,6 +80,12 @@ impl Exchange {
         serial: u64,
         event: StreamEvent,
     ) {
+        if let StreamEvent::Response { head, .. } = &event
+            && serial == self.serial
+            && self.intercept_unchecked_refusal(client, head)
+        {
+            return;
+        }
         let Some(open) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
             return;
         };

@@ -5,7 +5,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::connection::Action;
-use crate::node::connections::tunnel::streams::queue_timeout;
+use crate::node::connections::tunnel::streams::{queue_timeout, refuse_unchecked_call};
 use crate::node::message::CallId;
 use crate::protocols::head::RequestHead;
 use crate::protocols::resume::{ResumeReason, handshake::Request};
@@ -50,6 +50,12 @@ impl AgentConnection {
             {
                 let refusal = StreamEvent::Response { head: build_private_refusal(), end: true };
                 return self.actions.push_back(Action::ToCaller(call, refusal));
+            }
+            if let StreamEvent::Request { head, end } = &mut event
+                && !registration.admit_mark(&mut head.fields, self.admission.config.security_level)
+            {
+                let events = refuse_unchecked_call(*end);
+                return self.actions.extend(events.map(|event| Action::ToCaller(call, event)));
             }
             let others = || routes.upstreams(&registration.key).len() > 1;
             let until = match (&event, registration.suspicion_deadline) {

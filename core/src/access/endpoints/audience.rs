@@ -1,0 +1,356 @@
+//! Who can reach one public address, as a list of conditions that a client must meet
+//! (`spec/audience.md`).
+
+use super::networks::NetworkSet;
+use super::protected_paths::ProtectedPaths;
+use super::{PathPattern, Rule, Users, paths};
+use crate::access::login::AllowList;
+use crate::basics::prelude::*;
+use crate::protocols::head::RequestHead;
+use crate::protocols::protection::Restriction;
+use http::Method;
+use ipnet::IpNet;
+
+/// The clients that meet all conditions. Without conditions, the audience is anyone.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Audience<'a> {
+    pub(crate) conditions: Vec<Condition<'a>>,
+}
+
+/// A requirement, the requests to which it applies, and the setting behind it.
+#[derive(Clone, Debug)]
+pub(crate) struct Condition<'a> {
+    pub(crate) requirement: Requirement<'a>,
+    pub(crate) scope: Scope<'a>,
+    pub(crate) source: Source<'a>,
+}
+
+/// What a client needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Requirement<'a> {
+    /// Nothing. The condition only records the grant that opens the address.
+    Nothing,
+    /// No client can meet the condition, for this reason.
+    Impossible(&'static str),
+    /// No client can meet the condition, because nobody has declared the endpoint public.
+    Undeclared,
+    /// This endpoint is offline, and its next agent may declare it public.
+    Declaration(&'a str),
+    Token,
+    Certificate,
+    Password(&'a Users),
+    Login(&'a AllowList),
+    /// A token of the user who exposes this TCP endpoint.
+    Private(&'a str),
+    /// The password, login or private link of this endpoint's agents.
+    AgentCredentials(&'a str),
+    /// The allowlist of this endpoint's agents.
+    AgentNetworks(&'a str),
+    Networks(&'a [IpNet]),
+    Denylist(&'a NetworkSet),
+    Methods(&'a [Method]),
+    Paths(&'a [PathPattern]),
+}
+
+/// The HTTP requests to which a condition applies. The default is all.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Scope<'a> {
+    /// The paths to which the condition is limited.
+    pub(crate) only: Option<&'a ProtectedPaths>,
+    /// The paths that need the credentials of another rule instead.
+    pub(crate) outside: Vec<&'a ProtectedPaths>,
+    pub(crate) public_paths: &'a [PathPattern],
+    pub(crate) exempts_preflights: bool,
+}
+
+/// Where a condition comes from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source<'a> {
+    FileRule(&'a Rule),
+    ManagedRule(&'a Rule),
+    /// Anything else, such as a configuration key or a flag.
+    Other(&'static str),
+}
+
+/// Compares audiences. Many endpoints can share one long list of users or networks, so each pair of
+/// such lists is compared only once.
+#[derive(Default, Debug)]
+pub(crate) struct Comparer {
+    has_no_new_users: BTreeMap<[usize; 2], bool>,
+    unbanned: BTreeMap<[usize; 2], Vec<IpNet>>,
+}
+
+impl<'a> Audience<'a> {
+    /// Adds a condition for all requests.
+    pub(crate) fn require(&mut self, requirement: Requirement<'a>, source: Source<'a>) {
+        self.conditions.push(Condition { requirement, scope: Scope::default(), source });
+    }
+
+    pub(crate) fn has(&self, is_match: impl Fn(Requirement<'a>) -> bool) -> bool {
+        self.conditions.iter().any(|condition| is_match(condition.requirement))
+    }
+
+    /// Returns the first condition that refuses every client, if there is one.
+    pub(crate) fn obstacle(&self) -> Option<&Condition<'a>> {
+        let mut conditions = self.conditions.iter();
+        conditions.find(|condition| condition.is_refusal() && condition.scope.is_everything())
+    }
+
+    pub(crate) fn is_nobody(&self) -> bool {
+        self.obstacle().is_some()
+    }
+
+    /// Keeps only the conditions that apply to the path of a request.
+    pub(crate) fn restrict_to_path(&mut self, head: &RequestHead) {
+        self.conditions.retain_mut(|condition| {
+            if let Requirement::Paths(allowed) = condition.requirement {
+                condition.requirement = Requirement::Impossible("the path is not allowed");
+                return !paths::any_matches(allowed, head);
+            }
+            let applies = condition.scope.includes(head);
+            let exempts_preflights = condition.scope.exempts_preflights;
+            condition.scope = Scope { exempts_preflights, ..Scope::default() };
+            applies
+        });
+    }
+
+    /// Returns the kinds of restriction that the server enforces.
+    pub(crate) fn restrictions(&self) -> Vec<Restriction> {
+        let has = |kind| self.has(|requirement| requirement.restriction() == Some(kind));
+        let applies = |kind: &Restriction| {
+            if *kind == Restriction::Blocked {
+                self.is_nobody()
+            } else if *kind == Restriction::PublicPaths {
+                self.has_public_paths()
+            } else {
+                has(*kind)
+            }
+        };
+        Restriction::ALL.into_iter().filter(applies).collect()
+    }
+
+    /// Returns whether some paths are exempt from the server's credentials or, if it requires none,
+    /// from its allowlists or its default refusal.
+    fn has_public_paths(&self) -> bool {
+        let mut credentials = self.conditions.iter().filter(|one| one.is_rule_credential());
+        // Each of these conditions covers the paths that the previous one leaves out.
+        if let Some(last) = credentials.clone().next_back() {
+            return last.scope.only.is_some()
+                || credentials.any(|condition| !condition.scope.public_paths.is_empty());
+        }
+        let mut others = self.conditions.iter().filter(|condition| {
+            matches!(condition.requirement, Requirement::Networks(_) | Requirement::Undeclared)
+        });
+        others.clone().next().is_some()
+            && others.all(|one| one.scope.only.is_some() || !one.scope.public_paths.is_empty())
+    }
+
+    /// Describes the audience in a few words, such as `password + some networks`.
+    pub(crate) fn summary(&self) -> String {
+        if self.is_nobody() {
+            return "nobody".into();
+        }
+        let mut labels = Vec::new();
+        for label in self.conditions.iter().filter_map(|condition| condition.requirement.label()) {
+            if !labels.contains(&label) {
+                labels.push(label);
+            }
+        }
+        let mut text = if labels.is_empty() { "anyone".into() } else { labels.join(" + ") };
+        if self.has_public_paths() {
+            text += ", with public paths";
+        }
+        if self.has(|requirement| matches!(requirement, Requirement::Declaration(_))) {
+            text += ", if its agent is public";
+        }
+        text
+    }
+
+    fn denylists(&self) -> impl Iterator<Item = &'a NetworkSet> {
+        self.conditions.iter().filter_map(|condition| {
+            if let Requirement::Denylist(set) = condition.requirement { Some(set) } else { None }
+        })
+    }
+}
+
+impl Condition<'_> {
+    const fn is_refusal(&self) -> bool {
+        matches!(self.requirement, Requirement::Impossible(_) | Requirement::Undeclared)
+    }
+
+    /// Returns whether this is a token, password or login that the server checks.
+    pub(crate) const fn is_rule_credential(&self) -> bool {
+        matches!(
+            self.requirement,
+            Requirement::Token | Requirement::Password(_) | Requirement::Login(_)
+        )
+    }
+}
+
+impl Requirement<'_> {
+    fn restriction(self) -> Option<Restriction> {
+        match self {
+            Self::Undeclared => Some(Restriction::Undeclared),
+            Self::Token => Some(Restriction::Token),
+            Self::Certificate => Some(Restriction::Certificate),
+            Self::Password(_) => Some(Restriction::Password),
+            Self::Login(_) => Some(Restriction::Login),
+            Self::Networks(list) => is_allowlist(list).then_some(Restriction::Networks),
+            Self::Denylist(_) => Some(Restriction::Denylist),
+            Self::Methods(_) | Self::Paths(_) => Some(Restriction::Requests),
+            Self::Nothing
+            | Self::Impossible(_)
+            | Self::Declaration(_)
+            | Self::Private(_)
+            | Self::AgentCredentials(_)
+            | Self::AgentNetworks(_) => None,
+        }
+    }
+
+    /// Returns the requirement's part of a summary.
+    fn label(self) -> Option<&'static str> {
+        match self {
+            Self::Undeclared | Self::Impossible(_) => Some("nobody"),
+            Self::Token => Some("token"),
+            Self::Certificate => Some("certificate"),
+            Self::Password(_) => Some("password"),
+            Self::Login(_) => Some("login"),
+            Self::Private(_) => Some("private"),
+            Self::AgentCredentials(_) => Some("agent's credentials"),
+            Self::Networks(list) => is_allowlist(list).then_some("some networks"),
+            Self::AgentNetworks(_) => Some("some networks"),
+            Self::Methods(_) | Self::Paths(_) => Some("some requests"),
+            Self::Nothing | Self::Declaration(_) | Self::Denylist(_) => None,
+        }
+    }
+
+    /// Describes what an audience gains when the requirement is relaxed but not removed.
+    pub(crate) const fn relaxation(self) -> &'static str {
+        match self {
+            Self::Password(_) => "other users or paths",
+            Self::Login(_) => "other accounts or paths",
+            Self::Networks(_) => "other networks or paths",
+            Self::Denylist(_) => "fewer denied networks",
+            Self::Methods(_) => "other methods",
+            Self::Declaration(_)
+            | Self::Private(_)
+            | Self::AgentCredentials(_)
+            | Self::AgentNetworks(_) => "another agent",
+            Self::Nothing
+            | Self::Impossible(_)
+            | Self::Undeclared
+            | Self::Token
+            | Self::Certificate
+            | Self::Paths(_) => "other paths",
+        }
+    }
+}
+
+impl Scope<'_> {
+    pub(crate) const fn is_everything(&self) -> bool {
+        self.only.is_none()
+            && self.outside.is_empty()
+            && self.public_paths.is_empty()
+            && !self.exempts_preflights
+    }
+
+    fn includes(&self, head: &RequestHead) -> bool {
+        self.only.is_none_or(|only| !only.excludes(head))
+            && self.outside.iter().all(|other| other.excludes(head))
+            && !paths::any_matches(self.public_paths, head)
+    }
+
+    /// Returns whether this scope certainly includes every request of `other`.
+    fn covers(&self, other: &Self) -> bool {
+        let is_outside = |paths| other.outside.iter().any(|wider| wider.covers(paths));
+        self.only.is_none_or(|own| other.only.is_some_and(|only| own.covers(only)))
+            && self.outside.iter().copied().all(is_outside)
+            && paths::all_covered(self.public_paths, other.public_paths)
+            && (other.exempts_preflights || !self.exempts_preflights)
+    }
+}
+
+impl Comparer {
+    /// Returns a condition of `old` that the clients of `new` need not meet. If there is none, every
+    /// client of `new` is also a client of `old`.
+    pub(crate) fn lost_condition<'o, 'a>(
+        &mut self,
+        old: &'o Audience<'a>,
+        new: &Audience<'_>,
+    ) -> Option<&'o Condition<'a>> {
+        if new.is_nobody() {
+            return None;
+        }
+        old.obstacle().or_else(|| old.conditions.iter().find(|one| !self.is_implied(one, new)))
+    }
+
+    /// Returns up to `limit` of the networks that `old` denies, and `new` does not deny completely.
+    pub(crate) fn unbanned(
+        &mut self,
+        old: &Audience<'_>,
+        new: &Audience<'_>,
+        limit: usize,
+    ) -> Vec<IpNet> {
+        let lists = old.denylists().flat_map(|set| self.unbanned_in(set, new, limit));
+        lists.collect::<BTreeSet<_>>().into_iter().take(limit).collect()
+    }
+
+    fn unbanned_in(&mut self, old: &NetworkSet, new: &Audience<'_>, limit: usize) -> Vec<IpNet> {
+        let candidates = match new.denylists().max_by_key(|set| set.networks().len()) {
+            Some(longest) if longest.allocation_id() == old.allocation_id() => &[],
+            Some(longest) => {
+                let compare = || old.not_covered_by(longest).collect();
+                let key = [old.allocation_id(), longest.allocation_id()];
+                self.unbanned.entry(key).or_insert_with(compare).as_slice()
+            }
+            None => old.networks(),
+        };
+        let sets: Vec<_> = new.denylists().collect();
+        let is_unbanned = |network: &IpNet| !NetworkSet::together_cover(&sets, *network);
+        candidates.iter().copied().filter(is_unbanned).take(limit).collect()
+    }
+
+    fn is_implied(&mut self, old: &Condition<'_>, new: &Audience<'_>) -> bool {
+        if let Requirement::Denylist(set) = old.requirement {
+            return self.unbanned_in(set, new, 1).is_empty();
+        }
+        matches!(old.requirement, Requirement::Nothing)
+            || new.conditions.iter().any(|condition| {
+                (condition.is_refusal() || self.implies(condition.requirement, old.requirement))
+                    && condition.scope.covers(&old.scope)
+            })
+    }
+
+    fn implies(&mut self, new: Requirement<'_>, old: Requirement<'_>) -> bool {
+        use Requirement::{
+            AgentCredentials, AgentNetworks, Certificate, Declaration, Login, Methods, Networks,
+            Password, Paths, Private, Token,
+        };
+        match (new, old) {
+            (Token | Private(_), Token) | (Certificate, Certificate) => true,
+            // A token also passes a login.
+            (Token, Login(_)) => true,
+            (Password(new), Password(old)) => {
+                let key = [new.allocation_id(), old.allocation_id()];
+                *self.has_no_new_users.entry(key).or_insert_with(|| new.is_subset_of(old))
+            }
+            (Login(new), Login(old)) => new.is_subset_of(old),
+            (Declaration(new), Declaration(old))
+            | (Private(new), Private(old))
+            | (AgentCredentials(new), AgentCredentials(old))
+            | (AgentNetworks(new), AgentNetworks(old)) => new == old,
+            (Networks(new), Networks(old)) => {
+                let is_allowed = |network| old.iter().any(|wider| wider.contains(network));
+                new == old || new.iter().all(is_allowed)
+            }
+            (Methods(new), Methods(old)) => new.iter().all(|method| old.contains(method)),
+            (Paths(new), Paths(old)) => paths::all_covered(new, old),
+            _ => false,
+        }
+    }
+}
+
+/// Returns whether a list of allowed networks restricts clients, as `0.0.0.0/0` does not.
+pub(crate) fn is_allowlist(networks: &[IpNet]) -> bool {
+    !networks.is_empty() && networks.iter().all(|network| network.prefix_len() > 0)
+}

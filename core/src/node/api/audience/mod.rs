@@ -1,0 +1,228 @@
+//! The one answer to "who can reach this address?" (`spec/audience.md`).
+//!
+//! [`EffectiveAccess::audience`] derives an [`Audience`] from the same rules as the admission of
+//! clients. Every report of access, and every comparison before and after a change, starts there.
+
+mod address;
+mod changes;
+mod explain;
+mod rule_names;
+
+pub(in crate::node) use changes::{AccessChanges, Comparison};
+pub(in crate::node) use explain::ExplainQuery;
+
+use crate::access::endpoints::EffectiveRule;
+use crate::access::endpoints::audience::{Audience, Condition, Requirement, Source};
+use crate::basics::prelude::*;
+use crate::cluster::history::History;
+use crate::cluster::management::owning_tenant;
+use crate::interface::host::Port;
+use crate::node::api::node_view::AgentProtection;
+use crate::node::model::config::{NodeConfig, SecurityLevel};
+use crate::node::model::snapshot::Snapshot;
+use crate::protocols::protection::{Declaration, Restriction};
+use crate::routing::{EndpointId, Protocol, RouteKey, Routes};
+
+/// The node's rules, combined with what the cluster's agents have declared.
+#[derive(Clone, Copy)]
+pub(in crate::node) struct EffectiveAccess<'a> {
+    pub(in crate::node) config: &'a NodeConfig,
+    pub(in crate::node) snapshot: &'a Snapshot,
+    pub(in crate::node) routes: &'a Routes,
+    pub(in crate::node) agents: &'a dyn AgentProtection,
+    pub(in crate::node) history: Option<&'a History>,
+}
+
+/// How a client reaches an endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum Way {
+    Http,
+    /// `CONNECT` or `pico forward`.
+    Connect,
+    /// A fixed or public port, or TLS passthrough. Its clients present no credentials.
+    Direct(Protocol),
+}
+
+/// The least restricted of an endpoint's agents.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(in crate::node) enum Agents {
+    /// No agent has had the endpoint, as far as the history shows.
+    Never,
+    Undeclared,
+    Protected,
+    Declared(Declaration),
+    /// An agent may return with any declaration.
+    Offline,
+}
+
+impl Way {
+    const fn protocol(self) -> Protocol {
+        match self {
+            Self::Http => Protocol::Http,
+            Self::Connect => Protocol::Tcp,
+            Self::Direct(protocol) => protocol,
+        }
+    }
+}
+
+impl<'a> EffectiveAccess<'a> {
+    /// Returns who can reach an endpoint, or the endpoints of a pattern, in one way.
+    pub(in crate::node) fn audience(self, name: &'a str, way: Way, agents: Agents) -> Audience<'a> {
+        let rule = self.snapshot.rules.combine(name);
+        let is_http = way == Way::Http;
+        let rule = if is_http { rule } else { self.config.security_level.raw_rule(rule) };
+        let mut audience = self.server_audience(rule.as_ref(), way);
+        if self.snapshot.registry.suspended.get(owning_tenant(name)).is_some() {
+            audience.require(Requirement::Impossible("the tenant is suspended"), TENANT);
+        }
+        match agents {
+            Agents::Protected if is_http => {
+                audience.require(Requirement::AgentCredentials(name), AGENT);
+            }
+            Agents::Protected => {
+                let has_password = audience.has(|one| matches!(one, Requirement::Password(_)));
+                audience.require(Requirement::Private(name), AGENT);
+                if has_password || way != Way::Connect {
+                    audience.require(Requirement::Impossible(NEEDS_OWNER_TOKEN), AGENT);
+                }
+            }
+            Agents::Declared(Declaration::Networks) => {
+                audience.require(Requirement::AgentNetworks(name), AGENT);
+            }
+            Agents::Never | Agents::Undeclared | Agents::Declared(_) | Agents::Offline => {}
+        }
+        if is_http && self.config.requires_grant(rule.as_ref(), None) {
+            let (requirement, source) = match agents {
+                Agents::Never | Agents::Undeclared => (Requirement::Undeclared, LEVEL),
+                Agents::Offline => (Requirement::Declaration(name), LEVEL),
+                Agents::Declared(Declaration::Public) => (Requirement::Nothing, PUBLIC_FLAG),
+                Agents::Declared(Declaration::Networks) | Agents::Protected => return audience,
+            };
+            let scope = rule.map(|rule| rule.exempt_scope()).unwrap_or_default();
+            audience.conditions.push(Condition { requirement, scope, source });
+        }
+        audience
+    }
+
+    /// Returns the conditions of the rules and of the port through which clients arrive.
+    fn server_audience(self, rule: Option<&EffectiveRule<'a>>, way: Way) -> Audience<'a> {
+        let needs_agent_token = way == Way::Connect && self.config.level_requires_tcp_token(rule);
+        let token = if needs_agent_token {
+            Some(LEVEL)
+        } else {
+            self.snapshot.requires_tokens.then_some(Source::Other("proxy.auth"))
+        };
+        let mut audience = Audience::default();
+        match (rule, token) {
+            (Some(rule), _) => audience = rule.audience(way == Way::Http, token),
+            (None, Some(source)) => audience.require(Requirement::Token, source),
+            (None, None) => {}
+        }
+        if needs_agent_token && !self.config.token_ports.contains(&Port::Upstream) {
+            audience.require(Requirement::Impossible(NO_TOKEN_KEYS), LEVEL);
+        }
+        if way == Way::Http && rule.is_some_and(EffectiveRule::is_passthrough) {
+            let why = "TLS passthrough needs a TCP agent";
+            audience.require(Requirement::Impossible(why), Source::Other("passthrough"));
+        }
+        if let Way::Direct(_) = way {
+            let credentials = audience.conditions.iter().find(|one| one.is_rule_credential());
+            match credentials.map(|condition| condition.source) {
+                Some(source) => audience.require(Requirement::Impossible(NO_CREDENTIALS), source),
+                None => audience.require(Requirement::Nothing, DIRECT_WAY),
+            }
+        } else if self.config.proxy_requires_certificate {
+            audience.require(Requirement::Certificate, Source::Other("proxy.tls.client-ca"));
+        }
+        audience
+    }
+
+    /// Returns the least restricted agent of an endpoint, or of the endpoints of a pattern.
+    pub(in crate::node) fn agents_of(self, name: &str, protocol: Protocol) -> Agents {
+        let Ok(id) = name.parse::<EndpointId>() else { return Agents::Never };
+        let key = RouteKey { protocol, id };
+        let upstreams = self.routes.upstreams(&key).iter();
+        let agents = upstreams.map(|upstream| self.agents.agents_behind(&key, upstream.place));
+        let may_return = || self.history.is_none_or(|history| history.has_served(&key.id));
+        agents.max().unwrap_or_else(|| if may_return() { Agents::Offline } else { Agents::Never })
+    }
+
+    /// Returns the ways in which clients reach an endpoint.
+    pub(in crate::node) fn ways(self, key: &RouteKey) -> impl Iterator<Item = Way> + use<> {
+        let usual = match key.protocol {
+            Protocol::Http => Some(Way::Http),
+            Protocol::Tcp => Some(Way::Connect),
+            Protocol::Udp => None,
+        };
+        let is_direct = self.snapshot.has_direct_way(key, self.config);
+        usual.into_iter().chain(is_direct.then_some(Way::Direct(key.protocol)))
+    }
+
+    /// Returns the restrictions that this node enforces on the most open way to these agents.
+    pub(in crate::node) fn restrictions(self, key: &RouteKey, agents: Agents) -> Vec<Restriction> {
+        let audiences = self.ways(key).map(|way| self.audience(key.id.as_str(), way, agents));
+        let widest =
+            audiences.map(|audience| audience.restrictions()).min_by_key(|all| strictness(all));
+        let is_useful =
+            |all: &Vec<_>| key.protocol != Protocol::Udp || !all.contains(&Restriction::Blocked);
+        widest.filter(is_useful).unwrap_or_else(|| vec![Restriction::Blocked])
+    }
+
+    /// Returns whether an agent's `public` has no effect only because a rule requires credentials.
+    /// If that rule is lost with the state directory, the endpoint becomes public.
+    pub(in crate::node) fn hides_public_agent(self, id: &EndpointId) -> bool {
+        let is_managed_credential = |condition: &Condition<'_>| {
+            condition.is_rule_credential() && matches!(condition.source, Source::ManagedRule(_))
+        };
+        self.agents_of(id.as_str(), Protocol::Http) == Agents::Declared(Declaration::Public)
+            && self
+                .server_audience(self.snapshot.rules.of(id).as_ref(), Way::Http)
+                .conditions
+                .iter()
+                .any(is_managed_credential)
+    }
+
+    /// Returns whether security level 3 closes an online endpoint, or would close it.
+    pub(in crate::node) fn is_undeclared(self, key: &RouteKey) -> bool {
+        key.protocol == Protocol::Http
+            && self.agents_of(key.id.as_str(), key.protocol) == Agents::Undeclared
+            && !self.config.checks_every_client()
+            && !self.snapshot.rules.of(&key.id).is_some_and(|rule| rule.grants(None))
+    }
+
+    pub(in crate::node) fn is_online(self, id: &EndpointId, protocol: Protocol) -> bool {
+        !self.routes.upstreams(&RouteKey { protocol, id: id.clone() }).is_empty()
+    }
+
+    pub(in crate::node) fn is_closed_by_default(self) -> bool {
+        self.config.security_level >= SecurityLevel::Three
+    }
+}
+
+/// Orders lists of restrictions, with the most open list first.
+pub(in crate::node) fn strictness(all: &[Restriction]) -> impl Ord + use<> {
+    use Restriction::{Blocked, Certificate, Networks, PublicPaths, Token, Undeclared};
+    let has = |kind| all.contains(&kind);
+    let is_gate = |kind: &Restriction| {
+        kind.is_credential() || matches!(kind, Token | Certificate | Undeclared)
+    };
+    let has_gate = all.iter().any(is_gate);
+    let is_guarded = has_gate || has(Networks);
+    (has(Blocked), is_guarded, !has(PublicPaths), has_gate, all.len(), Restriction::to_bits(all))
+}
+
+/// The advice for an endpoint that [`EffectiveAccess::hides_public_agent`].
+pub(in crate::node) const PUBLIC_AGENT_ADVICE: &str = "restart the agent without --public; at \
+    security level 3, the endpoint then stays closed if the rule is deleted or lost";
+/// The advice for an endpoint that is closed because it is undeclared.
+pub(in crate::node) const UNDECLARED_ADVICE: &str = "start the agent with --public, --private, \
+    --basic-auth or --allow, or use pico rule set with --access public, credentials or networks";
+
+const AGENT: Source<'static> = Source::Other("the agent");
+const PUBLIC_FLAG: Source<'static> = Source::Other("the agent's --public");
+const DIRECT_WAY: Source<'static> = Source::Other("the port or TLS passthrough");
+const LEVEL: Source<'static> = Source::Other("security-level");
+const TENANT: Source<'static> = Source::Other("the operator");
+const NEEDS_OWNER_TOKEN: &str = "the endpoint is private, and this client cannot present a token";
+const NO_CREDENTIALS: &str = "the clients of a port cannot present the required credentials";
+const NO_TOKEN_KEYS: &str = "TCP clients need a token, but the server lacks upstream.auth";

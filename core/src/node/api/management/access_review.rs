@@ -1,0 +1,77 @@
+//! Reports how a request changes access, and refuses its side effects at security level 3
+//! (`spec/audience.md`).
+
+use super::{Error, Output, Transaction};
+use crate::basics::prelude::*;
+use crate::cluster::management::Registry;
+use crate::node::api::admin::Caller;
+use crate::node::api::audience::{AccessChanges, Comparison, EffectiveAccess};
+use crate::node::model::snapshot::Snapshot;
+use crate::routing::TenantFilter;
+use serde_json::{Value, json};
+
+/// Fails if the objects would admit more clients after `change` than after `stated`, unless the
+/// caller has confirmed that. Call this before the first write.
+///
+/// Both functions edit a copy of the objects. `stated` applies only the grants that the request
+/// states. A request that never calls this function counts as stating all of its effects.
+pub(super) fn check(
+    tx: &mut Transaction<'_>,
+    stated: impl FnOnce(&mut Registry),
+    change: impl FnOnce(&mut Registry),
+) -> Result<(), Error> {
+    let before = tx.registry();
+    let mut baseline = before.clone();
+    stated(&mut baseline);
+    if tx.node.access.is_closed_by_default() && !tx.command.is_confirmed {
+        let mut after = before.clone();
+        change(&mut after);
+        let changes = compare(tx.node.access, &tx.request.caller, [before, &baseline, &after]);
+        if let Some(first) = changes.listed.first().filter(|_| changes.has_side_effects) {
+            let why = format!(
+                "nothing was changed: this request would widen access ({first}); to accept that, \
+                 repeat it with confirm=true (--yes)"
+            );
+            let error = Error::new(409, "confirmation_required", why);
+            return Err(error.with_fields(to_fields(&changes)));
+        }
+    }
+    tx.stated_objects = Some(baseline);
+    Ok(())
+}
+
+/// Adds to the response of a request how the objects in `access` have changed it.
+pub(in crate::node) fn report(
+    output: &mut Output,
+    access: EffectiveAccess<'_>,
+    caller: &Caller,
+    before: &Registry,
+    after: &Registry,
+) {
+    let stated = output.stated_objects.take();
+    let changes = compare(access, caller, [before, stated.as_deref().unwrap_or(after), after]);
+    if changes.total > 0 {
+        output.fields.extend(to_fields(&changes).map(|(key, value)| (key.into(), value)));
+    }
+    output.add_new_warnings(&changes.warnings);
+}
+
+/// Compares the objects before a request, those that it states, and those after it.
+fn compare(access: EffectiveAccess<'_>, caller: &Caller, objects: [&Registry; 3]) -> AccessChanges {
+    let [before, stated, after] = objects.map(|registry| {
+        let mut snapshot = Snapshot::clone(access.snapshot);
+        snapshot.set_registry(Arc::new(registry.clone()));
+        snapshot
+    });
+    let has_plain_names = caller.principal().is_some_and(|holder| holder.covers_plain_names);
+    let mut visible = caller.tenant().map_or(TenantFilter::ALL, TenantFilter::for_tenant);
+    if has_plain_names {
+        visible = visible.with_plain_names(&*before.registry);
+    }
+    let after = EffectiveAccess { snapshot: &after, ..access };
+    Comparison { after, before: &before, stated: &stated, visible }.of_objects()
+}
+
+fn to_fields(changes: &AccessChanges) -> [(&'static str, Value); 2] {
+    [("access_changes", json!(changes.listed)), ("access_changes_total", json!(changes.total))]
+}

@@ -1,0 +1,254 @@
+//! At security level 3, public is a grant (`spec/protection.md`).
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, listener, status};
+use crate::server::inherit::{PASSWORD, TOKEN, node};
+use crate::server::kit::{Agent, Cluster};
+use http::Method;
+use pico_core::event::Restriction;
+use pico_core::head::{Fields, RequestHead};
+use pico_core::host::{ConnectionInfo, Port};
+use pico_core::node::SecurityLevel::{One, Three, Two};
+use pico_core::rpc;
+use std::time::Duration;
+
+#[test]
+fn either_node_at_level_3_closes_an_undeclared_endpoint() {
+    for levels in [&[Three][..], &[Three, Three], &[Three, Two], &[One, Three], &[Two, Two]] {
+        let site = &mut Deployment::new(levels);
+        for (name, flags) in
+            [("a", ""), ("b", "public"), ("c", "password"), ("d", "office"), ("e", "")]
+        {
+            site.start(listener(&format!("acme-{name}"), flags));
+        }
+        site.ok("PUT /rules/acme-e", PASSWORD);
+        let closed = if levels.contains(&Three) { 403 } else { 200 };
+        assert_eq!(site.visit("GET acme-a", "x-pico-checked: 1\r\n"), closed, "{levels:?}");
+        assert_eq!(site.visit("POST acme-a", "content-length: 5\r\n"), closed, "{levels:?}");
+        let admitted = [
+            site.visit("GET acme-b", ""),
+            site.visit("GET acme-c", BOB),
+            status(&site.fetch(OFFICE, "GET acme-d", "")),
+            site.visit("GET acme-e", ANN),
+        ];
+        assert_eq!(admitted, [200; 4], "{levels:?}");
+        assert!(!site.agents[1].requests[0].contains("x-pico"));
+    }
+}
+
+#[test]
+fn only_credentials_allowlists_and_grants_open_an_endpoint() {
+    for (rule, expected) in [
+        (r#"{"methods": "GET", "paths": "/*", "deny-networks": "10.0.0.1"}"#, [403, 403]),
+        (r#"{"networks": ["0.0.0.0/0"]}"#, [403, 403]),
+        (r#"{"networks": "203.0.113.0/24"}"#, [200, 200]),
+        (r#"{"access": "public"}"#, [200, 200]),
+        (r#"{"public-paths": "/hook"}"#, [403, 200]),
+        (r#"{"networks": "10.0.0.1", "protected-paths": "/hook"}"#, [200, 403]),
+    ] {
+        let site = &mut Deployment::new(&[Three]);
+        site.start(listener("acme-a", ""));
+        site.ok("PUT /rules/acme-a", rule);
+        assert_eq!(
+            [site.visit("GET acme-a", ""), site.visit("GET acme-a/hook", "")],
+            expected,
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn declaration_lifts_no_rule_and_no_token() {
+    let site = &mut Deployment::new(&[Three]);
+    site.start(listener("acme-a", "public"));
+    site.start(listener("acme-db", "public tcp"));
+    site.ok("PUT /rules/acme-a", PASSWORD);
+    assert_eq!([site.visit("GET acme-a", ""), site.visit("CONNECT acme-db", "")], [401, 407]);
+    assert_eq!(site.visit("CONNECT acme-db", TOKEN), 200);
+}
+
+#[test]
+fn closed_endpoint_is_reported_to_its_agent() {
+    let site = &mut Deployment::new(&[Three]);
+    let agent = site.start(listener("acme-a", ""));
+    assert_eq!(
+        site.agents[agent].access.restrictions,
+        [Restriction::Blocked, Restriction::Undeclared]
+    );
+    site.ok("PUT /rules/acme-a", PASSWORD);
+    assert_eq!(site.agents[agent].access.restrictions, [Restriction::Password]);
+}
+
+#[test]
+fn lost_state_closes_the_sites_that_rules_protected() {
+    let site = &mut Deployment::new(&[Three]);
+    site.start(listener("acme-a", ""));
+    site.ok("PUT /rules/acme-a", PASSWORD);
+    site.restart(true);
+    assert_eq!([site.visit("GET acme-a", ""), site.visit("GET acme-a", ANN)], [401, 200]);
+    site.restart(false);
+    assert_eq!([site.visit("GET acme-a", ""), site.visit("GET acme-a", ANN)], [403, 403]);
+}
+
+#[test]
+fn reload_that_withdraws_a_declaration_closes_the_old_tunnel_too() {
+    for flags in ["public", "office", "password"] {
+        let site = &mut Deployment::new(&[Three]);
+        let agent = site.start(listener("acme-a", flags));
+        let waiting = site.open(OFFICE, "GET acme-a/wait", BOB);
+        site.is_cut_off = true;
+        site.reload(agent, listener("acme-a", ""));
+        assert_eq!(status(&site.cluster.nodes[0].text(waiting)), 403, "{flags}");
+        assert_eq!(site.visit("GET acme-a", ""), 403, "{flags}");
+    }
+}
+
+#[test]
+fn deleting_a_grant_ends_its_calls() {
+    let site = &mut Deployment::new(&[Three]);
+    site.start(listener("acme-a", ""));
+    site.start(listener("acme-b", "public"));
+    site.ok("PUT /rules/acme-a", r#"{"access": "public"}"#);
+    let waiting = ["a", "b"].map(|name| site.open(OFFICE, &format!("GET acme-{name}/wait"), ""));
+    site.ok("DELETE /rules/acme-a", "");
+    assert_eq!(waiting.map(|client| status(&site.cluster.nodes[0].text(client))), [403, 0]);
+}
+
+#[test]
+fn public_agent_does_not_return_after_a_protected_one() {
+    for (level, is_public_again) in [(Two, true), (Three, false)] {
+        let site = &mut Deployment::new(&[level]);
+        site.start(listener("acme-a", "public"));
+        let protected = site.start(listener("acme-a", "password"));
+        assert_eq!(site.visit("GET acme-a", ""), 401);
+        site.stop(protected);
+        site.restart(true);
+        assert_eq!(site.visit("GET acme-a", "") == 200, is_public_again);
+    }
+}
+
+#[test]
+fn agent_on_standby_announces_that_it_takes_over() {
+    let site = &mut Deployment::new(&[Two]);
+    site.start(listener("acme-a", "password"));
+    let second = site.start(listener("acme-a", ""));
+    assert!(site.agents[second].access.takes_over);
+}
+
+#[test]
+fn rules_of_the_file_inherit_unless_they_state_otherwise() {
+    for (level, key, expected) in
+        [(Three, "", 401), (Three, ", inherit: false", 200), (Two, "", 200)]
+    {
+        let site = &mut Deployment::new(&[level]);
+        site.start(listener("acme-a", "public"));
+        site.set_file(
+            0,
+            &format!(
+                "[{{endpoint: acme-a, methods: GET{key}}}, {{endpoint: acme-*, users-file: users}}]"
+            ),
+        );
+        assert_eq!([site.visit("GET acme-a", ""), site.visit("PUT acme-a", ANN)], [expected, 405]);
+    }
+}
+
+#[test]
+fn managed_rule_cannot_loosen_the_file() {
+    let site = &mut Deployment::new(&[Three]);
+    site.start(listener("acme-a", ""));
+    site.set_file(0, "[{endpoint: '*', users-file: users}]");
+    for inherit in [true, false] {
+        let rule = format!(
+            r#"{{"access": "public", "public-paths": "/*", "passthrough": true, "inherit": {inherit}}}"#
+        );
+        site.call("PUT /rules/acme-a?confirm=true", &rule);
+        assert_eq!([site.visit("GET acme-a", ""), site.visit("GET acme-a", ANN)], [401, 200]);
+    }
+}
+
+#[test]
+fn entry_node_at_level_2_cannot_skip_an_inherited_rule() {
+    let site = &mut Deployment::new(&[Two, Three]);
+    site.start(listener("acme-a", "public"));
+    for node in 0..2 {
+        site.set_file(
+            node,
+            "[{endpoint: acme-a, methods: GET}, {endpoint: acme-*, users-file: users}]",
+        );
+    }
+    let client = site.open(OFFICE, "GET acme-a", "");
+    site.pass(Duration::from_secs(3));
+    assert_eq!(status(&site.cluster.nodes[0].text(client)), 403);
+}
+
+#[test]
+fn password_of_a_pattern_neither_opens_nor_closes_tcp() {
+    let site = &mut Deployment::new(&[Three]);
+    site.start(listener("acme-db", "tcp"));
+    site.ok("PUT /rules/acme-*", PASSWORD);
+    assert_eq!(
+        [site.visit("CONNECT acme-db", ANN), site.visit("CONNECT acme-db", TOKEN)],
+        [407, 200]
+    );
+    site.ok("PUT /rules/acme-db", PASSWORD);
+    assert_eq!(
+        [site.visit("CONNECT acme-db", ANN), site.visit("CONNECT acme-db", TOKEN)],
+        [200, 407]
+    );
+
+    let rig = &mut node(Three, &[]);
+    let mut agent = Agent::online(rig, 0, "acme-a/tcp");
+    crate::server::management_kit::ok(rig, "PUT /rules/acme-*", PASSWORD);
+    let mut port = ConnectionInfo::default();
+    port.endpoint = "acme-a".parse().ok();
+    rig.accept_with(0, Port::Proxy, port);
+    agent.called(rig);
+}
+
+#[test]
+fn unmarked_call_of_an_older_node_needs_a_declared_tunnel() {
+    for (header, expected) in [("x-other", 0), ("x-pico-audience", 1)] {
+        let rig = &mut node(Three, &[]);
+        let path = "/pico/v1/listener/acme-a";
+        let mut agent = Agent::open(rig, 0, Port::Upstream, path, [(header, "public")]);
+        let mut link = Agent::link(rig, 0, pico_core::id::InstanceId(9));
+        let mut fields = Fields::new();
+        fields.push(b"x-pico-endpoint", b"acme-a");
+        let head = RequestHead::new(Method::GET, b"/", fields);
+        let stream = link.tunnel.next_stream();
+        link.tell(rig, rpc::Input::Open { stream, tag: 0, head, end: true });
+        agent.pump(rig);
+        assert_eq!(agent.called.len(), expected, "{header}");
+    }
+}
+
+#[test]
+fn unchecked_call_is_not_sent_to_an_older_node() {
+    let mut cluster = Cluster::with(&[1, 1], |config| config.security_level = Three);
+    let path = "/pico/v1/listener/a";
+    let agent = Agent::open(
+        &mut cluster.nodes[1],
+        0,
+        Port::Upstream,
+        path,
+        [("x-pico-audience", "public")],
+    );
+    cluster.agents.push((1, agent));
+    cluster.route(0, "a", 1);
+    cluster.mute.insert(1);
+    let client = cluster.ask(0, 0, "GET / HTTP/1.1\r\nhost: a.x\r\n\r\n");
+    // An older node's handshake lacks the mark.
+    let (_, dialed) = cluster.waiting.pop().unwrap();
+    let accepted = cluster.nodes[1].accept(0, Port::Gossip);
+    cluster.nodes[0].connect(dialed);
+    let handshake = cluster.nodes[0].bytes(dialed);
+    cluster.nodes[1].receive(accepted, &handshake);
+    let mut answer = cluster.nodes[1].bytes(accepted);
+    let at = answer.windows(14).position(|name| name == b"x-pico-checked").unwrap();
+    answer[at] = b'y';
+    cluster.nodes[0].receive(dialed, &answer);
+    cluster.links.push([(0, dialed), (1, accepted)]);
+    cluster.settle();
+    assert_eq!(status(&cluster.text(client)), 403);
+    assert!(cluster.idle(0));
+}

@@ -1,0 +1,295 @@
+//! A refused visit stays refused unless a later operation has granted it (`spec/protection.md`).
+//!
+//! Each operation is labeled with the visits that it names. Nothing here knows how rules combine.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
+use crate::server::inherit::PASSWORD;
+use pico_core::node::SecurityLevel;
+use pico_sim::effort;
+use serde_json::Value;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    /// A request, its body, and the visits that it grants.
+    Request(&'static str, &'static str, Grant),
+    /// A request whose author accepts the changes that a refusal lists.
+    Confirmed(&'static str),
+    File(&'static str, Grant),
+    /// Starts an agent for an endpoint, with its flags.
+    Start(&'static str, &'static str, Grant),
+    Stop(usize),
+    StopNewest,
+    Disconnect,
+    Reconnect,
+    Restart,
+    LoseState,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Grant {
+    Nothing,
+    /// The HTTP visits with this password.
+    User(&'static str),
+    Office,
+    /// All visits of one endpoint.
+    Site(&'static str),
+}
+
+use Grant::{Nothing, Office, Site, User};
+use Operation::{Confirmed, File, Request, Start, Stop};
+
+const OPERATIONS: &[Operation] = &[
+    Request("PUT /rules/acme-*", PASSWORD, User(ANN)),
+    Request("DELETE /rules/acme-*", "", Nothing),
+    Confirmed("DELETE /rules/acme-*"),
+    Request("PUT /rules/acme-shop", r#"{"methods": "GET"}"#, Nothing),
+    Request("PUT /rules/acme-shop", r#"{"methods": "GET", "inherit": false}"#, Nothing),
+    Request("PUT /rules/acme-shop", r#"{"access": "public"}"#, Site("acme-shop")),
+    Request("PUT /rules/acme-wiki", r#"{"networks": "192.0.2.0/24"}"#, Office),
+    Request("DELETE /rules/acme-home", "", Nothing),
+    Request("PUT /domains/www.acme.org", r#"{"endpoint": "acme-open"}"#, Nothing),
+    Request("DELETE /tenants/acme", "", Nothing),
+    File("[{endpoint: acme-*, users-file: users}]", User(ANN)),
+    File("[{endpoint: acme-shop, methods: GET}, {endpoint: acme-*, users-file: users}]", User(ANN)),
+    File(
+        "[{endpoint: acme-*, deny-networks: 10.0.0.1}, {endpoint: acme-*, users-file: users}]",
+        User(ANN),
+    ),
+    Start("acme-home", "", Nothing),
+    Start("acme-wiki", "public", Site("acme-wiki")),
+    Start("acme-open", "password", User(BOB)),
+    Stop(HOME_AGENT),
+    Operation::StopNewest,
+    Operation::Disconnect,
+    Operation::Reconnect,
+    Operation::Restart,
+    Operation::LoseState,
+];
+
+/// The agents at the start, with their flags.
+const AGENTS: [(&str, &str); 5] = [
+    ("acme-home", "password"),
+    ("acme-shop", "public"),
+    ("acme-open", "public"),
+    ("acme-db", "tcp"),
+    ("acme-wiki", ""),
+];
+const HOME_AGENT: usize = 0;
+const DOMAIN: &str = "www.acme.org";
+
+#[derive(Clone, Copy, Debug)]
+struct Visit {
+    method: &'static str,
+    name: &'static str,
+    peer: &'static str,
+    credentials: &'static str,
+    is_refused: bool,
+    /// Whether an operation has granted the visit since its refusal began.
+    is_granted: bool,
+    /// Whether an operation has reported the address since the visit was last refused.
+    is_reported: bool,
+}
+
+struct Run {
+    site: Deployment,
+    visits: Vec<Visit>,
+    public_endpoints: Vec<&'static str>,
+    /// The endpoint to which the domain leads.
+    domain: Option<&'static str>,
+}
+
+impl Run {
+    fn new(level: SecurityLevel) -> Self {
+        let mut site = Deployment::new(&[level]);
+        site.ok("PUT /tenants/acme", "{}");
+        site.ok("PUT /rules/acme-*", PASSWORD);
+        site.ok("PUT /rules/acme-open", r#"{"access": "public"}"#);
+        site.ok("PUT /rules/acme-home", r#"{"access": "public", "networks": "192.0.2.0/24"}"#);
+        site.ok("PUT /domains/www.acme.org", r#"{"endpoint": "acme-shop"}"#);
+        for (endpoint, flags) in AGENTS {
+            site.start(listener(endpoint, flags));
+        }
+        let mut visits = Vec::new();
+        let sites =
+            ["acme-home", "acme-shop", "acme-open", "acme-wiki", DOMAIN].map(|name| ("GET", name));
+        for (method, name) in
+            sites.into_iter().chain([("PUT", "acme-shop"), ("CONNECT", "acme-db")])
+        {
+            for (peer, credentials) in
+                [(STRANGER, ""), (STRANGER, ANN), (STRANGER, BOB), (OFFICE, "")]
+            {
+                visits.push(Visit {
+                    method,
+                    name,
+                    peer,
+                    credentials,
+                    is_refused: false,
+                    is_granted: false,
+                    is_reported: false,
+                });
+            }
+        }
+        let public_endpoints = vec!["acme-shop", "acme-open"];
+        let mut run = Self { site, visits, public_endpoints, domain: Some("acme-shop") };
+        run.openings();
+        run
+    }
+
+    /// Performs an operation. For a command or a reload, returns the changes that it has reported.
+    fn perform(&mut self, operation: Operation) -> Option<String> {
+        match operation {
+            Request(line, body, grant) => {
+                let (status, response) = self.site.call(line, body);
+                if status < 300 {
+                    self.note_request(line, status);
+                    self.grant(grant);
+                }
+                return Some(addresses(&response));
+            }
+            Confirmed(line) => {
+                let (status, mut response) = self.site.call(line, "");
+                if status == 409 {
+                    let shown = addresses(&response);
+                    self.grant_if(|visit, _| shown.contains(visit.name));
+                    response = self.site.ok(&format!("{line}?confirm=true"), "");
+                }
+                return Some(addresses(&response));
+            }
+            File(text, grant) => {
+                self.grant(grant);
+                return Some(self.site.set_file(0, text).join(" "));
+            }
+            Start(endpoint, flags, grant) => {
+                self.public_endpoints.extend((flags == "public").then_some(endpoint));
+                self.grant(grant);
+                self.site.start(listener(endpoint, flags));
+            }
+            Stop(agent) => self.site.stop(agent),
+            Operation::StopNewest => self.site.stop(self.site.agents.len() - 1),
+            Operation::Disconnect => {
+                self.site.is_cut_off = true;
+                self.site.cut_tunnels();
+            }
+            Operation::Reconnect => {
+                self.site.is_cut_off = false;
+                self.site.cut_tunnels();
+                self.site.pass(Duration::from_secs(8));
+            }
+            Operation::Restart => self.site.restart(true),
+            // An endpoint returns to what its agents and the file declare.
+            Operation::LoseState => {
+                self.site.restart(false);
+                self.domain = None;
+                for endpoint in self.public_endpoints.clone() {
+                    self.grant(Site(endpoint));
+                }
+                self.grant(User(BOB));
+                self.grant(User(ANN));
+            }
+        }
+        None
+    }
+
+    fn note_request(&mut self, line: &str, status: u16) {
+        if line.contains("/tenants/") {
+            self.domain = None;
+        } else if line.contains("/domains/") {
+            self.domain = Some("acme-open");
+            // A new address is what the request states.
+            self.grant_if(|visit, _| status == 201 && visit.name == DOMAIN);
+        }
+    }
+
+    fn grant(&mut self, grant: Grant) {
+        self.grant_if(|visit, endpoint| match grant {
+            Nothing => false,
+            User(credentials) => visit.credentials == credentials && visit.method != "CONNECT",
+            Office => visit.peer == OFFICE && endpoint == Some("acme-wiki"),
+            Site(name) => endpoint == Some(name),
+        });
+    }
+
+    fn grant_if(&mut self, is_granted: impl Fn(&Visit, Option<&str>) -> bool) {
+        for visit in &mut self.visits {
+            let endpoint = if visit.name == DOMAIN { self.domain } else { Some(visit.name) };
+            visit.is_granted |= is_granted(visit, endpoint);
+        }
+    }
+
+    /// Repeats all visits. Returns those that are now admitted without a grant.
+    fn openings(&mut self) -> Vec<Visit> {
+        let mut openings = Vec::new();
+        for visit in &mut self.visits {
+            let line = format!("{} {}", visit.method, visit.name);
+            match status(&self.site.fetch(visit.peer, &line, visit.credentials)) {
+                200 => {
+                    if std::mem::take(&mut visit.is_refused) && !visit.is_granted {
+                        openings.push(*visit);
+                    }
+                }
+                400..500 => {
+                    visit.is_granted &= std::mem::replace(&mut visit.is_refused, true);
+                    visit.is_reported = false;
+                }
+                // An endpoint without an agent neither admits nor refuses.
+                _ => {}
+            }
+        }
+        openings
+    }
+}
+
+fn addresses(response: &Value) -> String {
+    let changes = response["access_changes"].as_array().into_iter().flatten();
+    let opened = changes.filter(|change| change["opened"] == true);
+    opened.map(|change| change["address"].to_string()).collect()
+}
+
+/// Calls `check` with each sequence of three operations, or with a sample of them.
+fn for_each_sequence(check: impl Fn([Operation; 3]) + Sync) {
+    let count = OPERATIONS.len();
+    // The steps are coprime with the number of operations, so a sample has each in every position.
+    let indexes = (0..count.pow(3)).step_by(effort::of(101, 13, 1));
+    let sequence =
+        |index: usize| [count * count, count, 1].map(|unit| OPERATIONS[index / unit % count]);
+    effort::on_all_cores(indexes.map(sequence), check);
+}
+
+#[test]
+fn no_sequence_opens_a_site_at_level_3() {
+    for_each_sequence(|sequence| {
+        let mut run = Run::new(SecurityLevel::Three);
+        for operation in sequence {
+            run.perform(operation);
+            let openings = run.openings();
+            assert!(openings.is_empty(), "{operation:?} in {sequence:?} opens {openings:?}");
+        }
+    });
+}
+
+#[test]
+fn every_opening_by_a_command_or_a_reload_is_reported_at_level_2() {
+    for_each_sequence(|sequence| {
+        let mut run = Run::new(SecurityLevel::Two);
+        for operation in sequence {
+            let report = run.perform(operation);
+            for visit in &mut run.visits {
+                visit.is_reported |= report.as_ref().is_none_or(|text| text.contains(visit.name));
+            }
+            for visit in run.openings() {
+                assert!(visit.is_reported, "{operation:?} in {sequence:?} opens {visit:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn law_detects_the_openings_of_level_2() {
+    for operation in [OPERATIONS[1], OPERATIONS[8], Operation::LoseState] {
+        let mut run = Run::new(SecurityLevel::Two);
+        run.perform(operation);
+        assert!(!run.openings().is_empty(), "{operation:?}");
+    }
+}
