@@ -70,7 +70,14 @@ impl Worker {
         match link {
             Some(conn) => {
                 let now = self.io.now();
-                self.conns.with_link(conn, |link| link.on_caller_event(now, call, event));
+                let may_be_retry =
+                    begins && self.router.has_new_link_failure(now, &self.io.config.limits);
+                self.conns.with_link(conn, |link| {
+                    if may_be_retry {
+                        link.mark_retry();
+                    }
+                    link.on_caller_event(now, call, event);
+                });
             }
             None if begins => {
                 let reset = Reset { reason: Reason::UpstreamLost, started: false };
@@ -131,9 +138,6 @@ impl Worker {
         let mut link =
             OutboundLink::new(now, instance, to, seed, config, Arc::clone(&self.io.snapshot));
         link.enforces_objects = self.io.config.shares_objects();
-        if self.router.has_new_link_failure(now, &self.io.config.limits) {
-            link.mark_retry();
-        }
         if let Some(full) = self.links.oldest(&self.conns, instance) {
             link.mark_overflow(full);
         }

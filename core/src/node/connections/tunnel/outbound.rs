@@ -37,6 +37,7 @@ pub(in crate::node) struct OutboundLink {
     /// The deadline for connecting and then for receiving the peer's hello, or `None` once the link
     /// is up.
     open_deadline: Option<Instant>,
+    dialed_at: Instant,
     streams: Streams,
     silence: SilenceDetector,
     /// The number of concurrent calls that the link can carry. It is an estimate until the peer's
@@ -77,6 +78,7 @@ impl OutboundLink {
             host: format!("{addr}"),
             stage: Stage::Opening(DialProgress::Connecting(now)),
             open_deadline: Some(now + config.limits.link_timeout),
+            dialed_at: now,
             streams: Streams::default(),
             silence: SilenceDetector::default(),
             call_capacity: config.limits.streams.min(super::LINK_STREAMS_MAX),
@@ -100,10 +102,11 @@ impl OutboundLink {
         self.is_overflow = true;
     }
 
-    /// Gives the link time for several retransmissions, because its calls are not retried again.
+    /// Gives a link that is still opening time for several retransmissions, because some of its
+    /// calls are not retried again.
     pub(in crate::node) fn mark_retry(&mut self) {
         let timeout = self.config.limits.link_timeout.saturating_mul(RETRY_TIMEOUTS);
-        self.open_deadline = Some(self.clock.now() + timeout);
+        self.open_deadline = self.open_deadline.map(|due| due.max(self.dialed_at + timeout));
     }
 
     /// Returns the instance ID of the peer.

@@ -1,0 +1,107 @@
+# A retry joined a link that another call had dialed, and timed out with it after 400 ms.
+seed: 100871
+shape:
+  nodes: 3
+  node-added-at: 0s
+  init: false
+  security-level: 2
+  workers: 1
+  agents: 1
+  tunnels: 2
+  retry-for: 0s
+  client-only-nodes: 1
+  shortcut-requests: 1
+  endpoints: 1
+  clients: 1
+  lanes: 1
+  zones: 1
+  keys: true
+  tls: false
+  http2: false
+  health-checks: false
+  history: true
+  disk: true
+  clock-skew: 0s
+  tcp: false
+  tcp-ways: []
+  proxy-protocol: false
+  private: false
+  udp: false
+  forwarders: false
+  rules-every: 0s
+  quotas: {}
+  acme: true
+  ca-quirks:
+  - long-retry-after
+  - blocked-http
+  - deactivation
+  acme-renewal: true
+  token-lifetime: 1day
+  balancer: false
+  operator: true
+  cluster-queries: true
+  tenants: true
+  public-ports: false
+  login: false
+  retires-late: 3s
+  accept-every: 0s
+  drain-delay: 0s
+  grace-period: 1m
+  streams: 1024
+  window-bytes: 65536
+  outbox-bytes: 262144
+  memory-limit: 0
+  join: name
+  gossip-only: false
+  name-bytes: 0
+  remembered: 1day
+  mixed: false
+  production-order: false
+link:
+  latency: 20ms
+  jitter: 5ms
+  zone-latency: 2ms
+  loss: 0.05
+  burst: 1
+  duplicate: 0.0
+  reorder: 0.0
+  corrupt: 0.0
+  mtu: 1400
+  rate: 0
+  queue: 262144
+  window: 0
+load:
+  requests: 360
+  late: 6
+  only:
+  - 0
+  - 1
+  - 2
+  - 3
+  - 4
+  - 5
+  - 6
+  - 7
+  - 8
+  - 9
+  - 12
+  - 13
+  - 14
+  - 15
+  - 16
+  - 17
+  every: 116ms 666us 666ns
+  body-bytes: 10000
+  small: 0.8
+  kinds: []
+  greedy-endpoints: 0
+  paused-endpoints: 0
+warm-up: 18s
+heal: 22s
+patience: 5m
+faults: []
+expect:
+  failed: null
+  median: null
+  p99: null
+  max: null
