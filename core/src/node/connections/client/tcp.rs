@@ -374,7 +374,12 @@ impl Connection for TcpConnection {
 
     fn start(&mut self, now: Instant) {
         self.client.clock.advance(now);
-        if matches!(self.stage, Stage::New(_)) {
+        // The driver has selected the endpoint by its own copy of the rules, which can be older.
+        let snapshot = &self.client.admission.snapshot;
+        if self.entrance.take_if(|entrance| entrance.is_withdrawn(snapshot)).is_some() {
+            self.abort(Reason::Forbidden);
+            self.pump();
+        } else if matches!(self.stage, Stage::New(_)) {
             self.begin_admission(now);
         }
     }

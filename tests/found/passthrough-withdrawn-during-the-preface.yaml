@@ -1,0 +1,103 @@
+# The preface selected passthrough by the old rule, and the worker applied the new rule's networks.
+seed: 101370
+shape:
+  nodes: 2
+  node-added-at: 0s
+  init: false
+  security-level: 2
+  workers: 2
+  agents: 2
+  tunnels: 2
+  retry-for: 0s
+  client-only-nodes: 1
+  shortcut-requests: 3
+  endpoints: 1
+  clients: 2
+  lanes: 1
+  zones: 1
+  keys: false
+  tls: false
+  http2: true
+  health-checks: false
+  history: true
+  disk: true
+  clock-skew: 0s
+  tcp: true
+  tcp-ways:
+  - connect
+  - websocket
+  - fixed-port
+  - postgres
+  proxy-protocol: false
+  private: false
+  udp: false
+  forwarders: true
+  rules-every: 500ms
+  quotas: {}
+  acme: false
+  ca-quirks: []
+  acme-renewal: false
+  token-lifetime: 0s
+  balancer: false
+  operator: false
+  cluster-queries: false
+  tenants: false
+  public-ports: false
+  login: false
+  retires-late: 3s
+  accept-every: 0s
+  drain-delay: 0s
+  grace-period: 1m
+  streams: 1024
+  window-bytes: 65536
+  outbox-bytes: 262144
+  memory-limit: 0
+  join: first
+  gossip-only: false
+  name-bytes: 0
+  remembered: 1day
+  mixed: false
+  production-order: false
+link:
+  latency: 20us
+  jitter: 200ns
+  zone-latency: 2ms
+  loss: 0.0
+  burst: 1
+  duplicate: 0.0
+  reorder: 0.0
+  corrupt: 0.0
+  mtu: 1400
+  rate: 100000000
+  queue: 262144
+  window: 0
+load:
+  requests: 72
+  late: 6
+  only:
+  - 1
+  - 3
+  - 5
+  - 7
+  - 9
+  - 10
+  - 11
+  - 13
+  - 15
+  - 17
+  - 19
+  every: 1s 250ms
+  body-bytes: 100
+  small: 0.0
+  kinds: []
+  greedy-endpoints: 0
+  paused-endpoints: 0
+warm-up: 15s
+heal: 27s
+patience: 5m
+faults: []
+expect:
+  failed: null
+  median: null
+  p99: null
+  max: null
