@@ -178,6 +178,7 @@ impl Management {
                 written.extend(
                     audit_entry.and_then(|entry| self.audit(request, node.config, entry, records)),
                 );
+                written.extend(required_records);
                 if written.iter().any(|record| record.kind.is_managed_object())
                     && node.oldest_version.is_some_and(|version| version < WRITE_LOCK_SINCE)
                 {
@@ -192,7 +193,6 @@ impl Management {
                         output.add_warning("unsupported_node", &text);
                     }
                 }
-                written.extend(required_records);
                 output.stated_objects = stated_objects.map(Box::new);
                 return Some((output, written));
             }
