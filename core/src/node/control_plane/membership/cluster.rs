@@ -306,6 +306,7 @@ impl Cluster {
                     }
                     if member.state.is_live() && before == Some(State::Dead) {
                         self.reunited_at = Some(now);
+                        self.reachability.on_return(now, member.boot);
                     }
                     if member.state.is_live() && !was_live {
                         events.push(Event::MemberFound(member.addr));

@@ -7,6 +7,7 @@
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::node::model::roster::SILENCE;
 
 /// The live nodes to which the latest request or link has failed.
 #[derive(Default, Debug)]
@@ -38,6 +39,14 @@ impl Reachability {
     pub(super) fn on_failure(&mut self, now: Instant, node: InstanceId) {
         let failure = Failure { since: now, state: State::Suspected, next_probe: Some(now) };
         self.failing.entry(node).or_insert(failure);
+    }
+
+    /// Probes a node that was dead. Its return is only a datagram or a rumor so far, so a failed
+    /// probe continues an absence that has already lasted for [`SILENCE`].
+    pub(super) fn on_return(&mut self, now: Instant, node: InstanceId) {
+        let since = Instant::ZERO + now.since(Instant::ZERO + SILENCE);
+        self.failing
+            .insert(node, Failure { since, state: State::Suspected, next_probe: Some(now) });
     }
 
     pub(super) fn on_probe_failed(&mut self, now: Instant, node: InstanceId, is_rejected: bool) {
