@@ -72,6 +72,12 @@ impl View<'_> {
         })
     }
 
+    /// Returns whether the history lists a tunnel of an endpoint as open.
+    pub(crate) fn has_open_tunnel(&self, endpoint: &EndpointId) -> bool {
+        let found = self.store.summary(endpoint);
+        found.is_some_and(|(_, summary)| summary.last_close_or_refusal(&self.nodes).is_none())
+    }
+
     /// Returns whether the last agent of an offline endpoint has shut down cleanly, or may be doing
     /// so: its tunnel stays open after its route is removed. The end of a test always counts as clean.
     pub(crate) fn has_stopped_cleanly(&self, endpoint: &EndpointId) -> bool {

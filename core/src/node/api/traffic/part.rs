@@ -289,15 +289,15 @@ impl RankedEndpoint<'_> {
 pub(super) fn endpoint_state(node: &NodeView<'_>, key: &RouteKey, activity: &Activity) -> State {
     let routes = node.routes;
     let (upstreams, available) = count_upstreams(routes, key, routes.upstreams(key));
-    let has_stopped_cleanly = || {
-        node.history
-            .is_some_and(|history| history.view(TenantFilter::ALL).has_stopped_cleanly(&key.id))
+    let history =
+        node.history.filter(|_| upstreams == 0).map(|history| history.view(TenantFilter::ALL));
+    let Some(history) = history.filter(|history| history.has_stopped_cleanly(&key.id)) else {
+        return activity.state(upstreams, available);
     };
-    if upstreams == 0 && has_stopped_cleanly() {
-        State::Stopped
-    } else {
-        activity.state(upstreams, available)
-    }
+    // The reason for a close arrives after the removal of the route. Until then, a shutdown is only
+    // assumed, which must not hide the errors of an agent that was lost.
+    let was_failing = activity.state(1, 1) == State::Failing && !activity.lacks_upstream();
+    if was_failing && history.has_open_tunnel(&key.id) { State::Failing } else { State::Stopped }
 }
 
 /// Returns the number of an endpoint's upstreams, and of those that are available.
