@@ -437,8 +437,9 @@ impl stream::Socket for Stream<'_> {
                     if net.is_closed_udp_port(datagram.to) {
                         udp.fail(*conn, Fault::Refused);
                         events.add(self.now, Event::Deliver(*machine, Delivery::Wake(*conn)));
+                    } else {
+                        net.send_datagram(self.now, *process, datagram, events);
                     }
-                    net.send_datagram(self.now, *process, datagram, events);
                 }
                 return Ok(outbox.len());
             }
