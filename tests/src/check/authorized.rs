@@ -1,6 +1,6 @@
 //! Invariant 17: only clients and agents with valid tokens are served.
 
-use super::{Cursor, Excuse, Violation, disruptions};
+use super::{Cursor, Excuse, Violation, disruptions, gossipers};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Kind, Member, Role};
 use crate::explain::describe;
@@ -64,7 +64,8 @@ impl Checker {
             };
             let is_slow = run.has_loss(ended.at) || run.case.link.rate > 0;
             let fault =
-                disruptions::among_except(run, is_involved, ended.at..now, &[Excuse::InvalidToken]);
+                disruptions::among_except(run, is_involved, ended.at..now, &[Excuse::InvalidToken])
+                    .or(Excuse::Unserved.when(gossipers::running(run).is_empty()));
             if !run.verdicts.judge_unless(fault.or(Excuse::SlowLink.when(is_slow))) {
                 continue;
             }
