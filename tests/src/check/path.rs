@@ -223,16 +223,15 @@ impl Path {
             })
         });
         // A call that waits for a link is not visible on the network, but the attempt to connect is.
-        let dials = run.world.net().history().dialed_by(entry.member, &period).filter(|dial| {
-            is_own(&dial.dialer)
-                && dial.acceptor.is_none()
-                && dial.to.is_some_and(|to| to.role == Role::Node)
-        });
-        let has_cause = || {
-            self.destination.has_dead_service(run, &period)
-                || self.destination.outage(run, period.clone()).recent_fault().is_some()
-        };
-        Excuse::RetryLimit.when(attempts.len() + dials.count() > RETRIES && has_cause())
+        let dials = run.world.net().history().dialed_by(entry.member, &period);
+        let links = dials.filter(|dial| entry.workers().contains(&dial.dialer.0));
+        let lost = links.filter(|link| link.closed_by(entry.member) <= period.end).count();
+        let is_spent = attempts.len() + lost > RETRIES;
+        let has_fault = || self.destination.outage(run, period.clone()).recent_fault().is_some();
+        Excuse::RetryLimit.when(
+            is_spent && self.destination.has_dead_service(run, &period)
+                || (is_spent || lost > RETRIES_AFTER_LOSS) && has_fault(),
+        )
     }
 
     /// Iterates over the calls that have carried the request, on all hops and in all attempts.
@@ -284,3 +283,5 @@ fn uses(connections: &[&Connection], mut host: Member) -> bool {
 
 /// The number of refusals after which a node still retries a call (`spec/errors.md`).
 const RETRIES: usize = 3;
+/// The same number for a call whose link has failed.
+const RETRIES_AFTER_LOSS: usize = 1;
