@@ -164,6 +164,8 @@ pub struct Arrival {
     pub before: usize,
     /// When the request head arrived.
     pub began: Instant,
+    /// When the latest part of the request arrived.
+    pub last_received: Instant,
     /// When the whole request had arrived. After an upgrade, when the client's FIN arrived.
     pub complete: Option<Instant>,
     /// When the service started its response.

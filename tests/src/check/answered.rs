@@ -82,7 +82,7 @@ fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
         // The response may have started at the node even if the client received no headers.
         Outcome::Broken { begun, .. } => {
             *begun
-                || super::reached_service(run, record.id)
+                || super::arrivals(run, record.id).next().is_some()
                 || record.behind.is_some()
                 || plan.is_half_closed()
                 || request.has_lost_close_race(run)

@@ -269,6 +269,6 @@ const TOLERATED: Span = Span::millis(500);
 const CLOCK_CHECK: Duration = Duration::from_secs(5);
 /// The time in which a request reaches its service.
 pub(super) const TRANSIT: Duration = Duration::from_secs(1);
-const RECOVERY_MIN: Duration = Duration::from_secs(5);
+pub(super) const RECOVERY_MIN: Duration = Duration::from_secs(5);
 /// The time after a fault in which agents must have reconnected, and nodes must have their routes.
 pub(super) const RECOVERY_MAX: Duration = Duration::from_secs(30);

@@ -66,7 +66,7 @@ pub use expected::EXPECTATION;
 pub(crate) use expected::unmet_expectation;
 pub use verdicts::{VerdictCounter, VerdictReport, Verdicts};
 
-use crate::actors::Service;
+use crate::actors::{Arrival, Service};
 use crate::case::Role;
 use crate::kernel::MachineId;
 use crate::run::Run;
@@ -200,7 +200,7 @@ fn services(run: &Run) -> impl Iterator<Item = (MachineId, &Service)> {
     machines.map(|machine| (machine, run.world.host::<Service>(machine)))
 }
 
-/// Returns whether any service received the request.
-fn reached_service(run: &Run, id: u64) -> bool {
-    services(run).any(|(_, service)| service.arrivals().iter().any(|a| a.id == id))
+/// Iterates over the deliveries of a request to services.
+fn arrivals(run: &Run, id: u64) -> impl Iterator<Item = &Arrival> {
+    services(run).flat_map(|(_, service)| service.arrivals()).filter(move |it| it.id == id)
 }

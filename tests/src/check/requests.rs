@@ -1,9 +1,10 @@
 //! What the invariants require of the HTTP requests of the load.
 
+use super::disruptions::RECOVERY_MIN;
 use super::path::{Failure, Path};
 use super::routes::Destination;
-use super::{Cursor, Excuse, Violation};
-use crate::actors::{Client, Outcome, Plan, Record, SICK};
+use super::{Cursor, Excuse, Violation, arrivals};
+use crate::actors::{Arrival, Client, Outcome, Plan, Record, SICK};
 use crate::case::{Kind, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
@@ -65,7 +66,7 @@ impl FinishedRequest<'_> {
 
     /// Returns how the request has failed, if it has.
     pub(super) fn failure(&self, run: &Run) -> Option<Failure> {
-        let has_arrived = || super::reached_service(run, self.record.id);
+        let has_arrived = || arrivals(run, self.record.id).next().is_some();
         let outcome = Some(&self.record.outcome).filter(|_| self.has_failed(run))?;
         Some(match outcome {
             Outcome::Error { status: 502 | 503, code } if code.is_empty() => Failure::WithoutCode,
@@ -102,9 +103,12 @@ impl FinishedRequest<'_> {
         let is_cut = matches!(record.outcome, Outcome::Complete { .. } | Outcome::Broken { .. });
         let visit = run.visit(record);
         let is_slow = record.ended.since(record.began) >= Limits::default().half_close_timeout;
+        let is_uploading = |it: &Arrival| record.ended <= it.last_received + RECOVERY_MIN;
+        let is_late = record.status == Some(504) && arrivals(run, record.id).any(is_uploading);
         Excuse::HalfClosed
             .when(is_cut && plan.is_half_closed() && is_slow)
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
+            .or(Excuse::SlowLink.when(is_late && self.delay_excuse(run) == Some(Excuse::SlowLink)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or_else(|| super::budgeted::excuse(run, self))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))

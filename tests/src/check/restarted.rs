@@ -113,8 +113,7 @@ impl Transfer {
     fn of_request(run: &Run, request: &FinishedRequest<'_>) -> Self {
         let record = request.record;
         let end = record.head.filter(|_| record.status == Some(101)).unwrap_or(record.ended);
-        let arrivals = super::services(run).flat_map(|(_, service)| service.arrivals());
-        let arrival = arrivals.filter(|it| it.id == record.id).map(|it| it.began).max();
+        let arrival = super::arrivals(run, record.id).map(|it| it.began).max();
         Self { period: record.began..end, received: arrival.unwrap_or(end) }
     }
 }
@@ -142,12 +141,12 @@ fn other_transfers(run: &Run) -> Vec<Transfer> {
     all
 }
 
-/// Returns whether a node has no peers. The first of two nodes has no seeds until it restarts after
-/// the second one was added.
+/// Returns whether a node has neither seeds nor peers. The first of two nodes has no seeds until it
+/// restarts after the second one was added.
 pub(super) fn is_single_server(run: &Run, node: &Instance) -> bool {
     let shape = &run.case.shape;
-    shape.nodes == 1
-        || shape.nodes == 2 && node.stopped_at() < Instant::ZERO + shape.node_added_at.0
+    let has_no_seeds = shape.nodes == 2 && node.started < Instant::ZERO + shape.node_added_at.0;
+    shape.nodes == 1 || has_no_seeds && !run.views.has_peers(node)
 }
 
 /// Returns the shortest and the longest drain delay.

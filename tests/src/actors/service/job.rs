@@ -99,6 +99,7 @@ impl Service {
             conn,
             before: connection.served,
             began: self.actor_clock.read(now),
+            last_received: self.actor_clock.read(now),
             complete: None,
             head: None,
             ended: None,
@@ -150,6 +151,7 @@ impl Service {
         let wrong = job.plan.request_bytes(at, bytes.len()) != bytes;
         let arrival = &mut self.arrivals[job.arrival];
         (arrival.received, arrival.gap) = (job.flow.got, job.flow.gap);
+        arrival.last_received = self.actor_clock.read(now);
         if wrong {
             self.note_mismatch(conn, &format!("body differs at or after byte {at}"));
         }
