@@ -16,6 +16,7 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, ConnMap, QueryId, Side};
+use pico_core::node::ControlPlane;
 use pico_core::{Instant, Outbox, UnixTime, drive};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler::{BURST_BYTES, ScheduleState, Scheduler};
@@ -283,6 +284,10 @@ where
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
         let events = std::iter::from_fn(|| self.host.poll_event());
         out.host_events.extend(events.map(|event| (now, self.sockets.id, event)));
+        let control_plane = (&self.host as &dyn Any).downcast_ref::<ControlPlane>();
+        if control_plane.is_some_and(|node| node.snapshot().registry.is_pending) {
+            out.last_pending.insert(self.sockets.id, now);
+        }
         // Run again immediately only if this turn reached its limit of socket inputs. Any other
         // work that `settle` left undone waits for an event, as in a real driver.
         let sockets = &mut self.sockets;

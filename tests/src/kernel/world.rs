@@ -95,6 +95,8 @@ pub(super) struct Shared {
     pub(super) log_events: Vec<(Instant, MachineId, LogEvent)>,
     /// When each state machine stopped listening on the proxy port.
     pub(super) proxy_port_closures: BTreeMap<MachineId, Instant>,
+    /// When each control plane last ended a turn without the cluster's objects.
+    pub(super) last_pending: BTreeMap<MachineId, Instant>,
     /// The events that hosts have reported. They are not part of the trace.
     pub(super) host_events: Vec<(Instant, MachineId, pico_core::event::Event)>,
     /// The endpoint of each public port on which a state machine listens or, if it has ended, listened.
@@ -153,6 +155,7 @@ impl World {
                 trace,
                 log_events: Vec::new(),
                 proxy_port_closures: BTreeMap::new(),
+                last_pending: BTreeMap::new(),
                 host_events: Vec::new(),
                 public_ports: BTreeMap::new(),
                 has_small_flow_tables: case.shape.udp,

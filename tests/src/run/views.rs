@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     ready: BTreeMap<MachineId, Instant>,
+    /// Whether a node listed a live peer when it was last observed before its shutdown.
+    has_peers: BTreeMap<MachineId, bool>,
     peers: BTreeMap<(MachineId, MachineId), Peer>,
     last_update: Instant,
 }
@@ -32,9 +34,15 @@ struct Peer {
 }
 
 impl Views {
-    /// Returns when a node became ready, if it has.
+    /// Returns when a node became ready, if it has. A node that has joined alone is pending again
+    /// while it copies the cluster's objects, and only its later readiness counts.
     pub(crate) fn ready_at(&self, node: &Instance) -> Option<Instant> {
         self.ready.get(&node.machines[0]).copied()
+    }
+
+    /// Returns whether a node lists a live peer, or did so when its shutdown began.
+    pub(crate) fn has_peers(&self, node: &Instance) -> bool {
+        self.has_peers.get(&node.machines[0]) == Some(&true)
     }
 
     /// Returns whether `node` listed `other` as alive throughout a period.
@@ -69,6 +77,9 @@ impl Run {
         }
         let mut views = core::mem::take(&mut self.views);
         for node in self.instances.alive() {
+            if self.world.last_pending(node.machines[0]) > views.ready_at(node) {
+                views.ready.remove(&node.machines[0]);
+            }
             if self.node(node).is_some_and(ControlPlane::is_ready) {
                 views.ready.entry(node.machines[0]).or_insert(now);
             }
@@ -81,6 +92,10 @@ impl Run {
         let nodes = gossipers::running(self).into_iter();
         let nodes: Vec<_> = nodes.filter_map(|node| Some((node, self.gossip(node)?))).collect();
         for (node, gossip) in &nodes {
+            if node.stop_requested.is_none() {
+                let has_peers = gossip.members().any(|member| member.state.is_live());
+                views.has_peers.insert(node.machines[0], has_peers);
+            }
             for member in gossip.members().filter(|member| member.state == State::Alive) {
                 let id = member.boot;
                 let Some((other, owner)) = nodes.iter().find(|(_, it)| it.me().boot == id) else {

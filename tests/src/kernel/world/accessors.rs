@@ -93,6 +93,11 @@ impl World {
             .copied()
     }
 
+    /// Returns when a control plane was last pending, which can last for less than a round of checks.
+    pub fn last_pending(&self, machine: MachineId) -> Option<Instant> {
+        self.out.last_pending.get(&machine).copied()
+    }
+
     /// Returns the events that hosts have reported through `Host::poll_event`.
     pub fn host_events(&self) -> &[(Instant, MachineId, pico_core::event::Event)] {
         &self.out.host_events
