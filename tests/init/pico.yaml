@@ -1,6 +1,6 @@
 # Pico server for pico.test. Run `pico config reference` to list all keys.
 
-# Level 2 keeps endpoints from becoming public by accident. The default is 1.
+# Level 3 keeps each endpoint closed until it is protected or declared public. The default is 1.
 security-level: 2
 
 # Certificates are obtained and renewed automatically.

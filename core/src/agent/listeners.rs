@@ -154,8 +154,10 @@ impl Listeners {
             return false;
         };
         let new = Listener::new(backend, options.clone());
-        let is_compatible = old.can_update_to(&new)
-            && (!node_needs_declaration || old.declaration == new.declaration);
+        // Below level 3, a new allowlist applies in place, so that it ends no other connection.
+        let must_declare = node_needs_declaration || new.declaration == Some(Declaration::Public);
+        let is_compatible =
+            old.can_update_to(&new) && (!must_declare || old.declaration == new.declaration);
         if is_compatible {
             let public_url = old.public_url.take();
             let routes = core::mem::take(&mut old.routes);

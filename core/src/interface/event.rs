@@ -455,6 +455,7 @@ impl Mismatch {
 /// Who can reach a listener.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the released fields cannot become an enum")]
 pub struct ListenerAccess {
     /// The restrictions of the agent and the server together. Without any, anyone can connect.
     pub restrictions: Vec<Restriction>,

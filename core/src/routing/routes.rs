@@ -173,6 +173,20 @@ impl Routes {
         self.shards().flat_map(|shard| shard.iter())
     }
 
+    /// Iterates over the endpoint IDs that start with `prefix`, without a scan of the others.
+    pub(crate) fn ids_with_prefix(&self, prefix: &EndpointId) -> impl Iterator<Item = &EndpointId> {
+        let firsts = RouteKey::for_all_protocols(prefix);
+        self.shards().filter(|shard| !shard.is_empty()).flat_map(move |shard| {
+            firsts.clone().into_iter().flat_map(move |first| {
+                let keys = shard.range(first.clone()..).map(|(key, _)| key);
+                keys.take_while(move |key| {
+                    key.protocol == first.protocol && key.id.as_str().starts_with(first.id.as_str())
+                })
+                .map(|key| &key.id)
+            })
+        })
+    }
+
     /// Iterates in order over the entries whose keys sort after `after`.
     pub(crate) fn entries_after<'a>(
         &'a self,

@@ -158,3 +158,11 @@ fn exemptions_that_replace_inherited_ones_are_reported() {
     assert_eq!(problem(site, "exemptions_replaced")["name"], "acme-a");
     assert!(!warns(&site.ok("PATCH /rules/acme-a", r#"{"public-paths": "/hooks/*"}"#), "rule_gap"));
 }
+
+#[test]
+fn dropping_a_protected_path_needs_confirmation() {
+    let site = &mut Deployment::new(&[Three]);
+    site.ok("PUT /rules/acme-a", r#"{"users": ["ann:secret"], "protected-paths": "/a"}"#);
+    site.ok("PATCH /rules/acme-a", r#"{"protected-paths": ["/a", "/b"]}"#);
+    assert_eq!(site.call("PATCH /rules/acme-a", r#"{"protected-paths": "/b"}"#).0, 409);
+}

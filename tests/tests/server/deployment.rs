@@ -31,6 +31,8 @@ pub(crate) struct Deployment {
     pub(crate) agents: Vec<Process>,
     /// Whether the agents' connection attempts fail.
     pub(crate) is_cut_off: bool,
+    /// Whether new agents ask for reports, which the Go library does not.
+    pub(crate) reports_access: bool,
     configs: Vec<NodeConfig>,
 }
 
@@ -85,7 +87,8 @@ impl Deployment {
         let nodes =
             configs.iter().map(|config| accept_tokens(Rig::of(with_storage(config, Vec::new()))));
         let cluster = Cluster::of(nodes.collect());
-        let mut deployment = Self { cluster, agents: Vec::new(), is_cut_off: false, configs };
+        let mut deployment =
+            Self { cluster, agents: Vec::new(), is_cut_off: false, reports_access: true, configs };
         if levels.len() > 1 {
             deployment.pass(Duration::from_secs(6));
         }
@@ -98,7 +101,7 @@ impl Deployment {
         options.listeners = vec![listener];
         options.token = Some(BearerToken("t".into()));
         options.tunnels = 1;
-        options.report_access = true;
+        options.report_access = self.reports_access;
         options.instance = Some(self.agents.len() as u64 + 1);
         let rig = agent_kit::Rig::new(options);
         let (tunnels, services, requests, access) = Default::default();

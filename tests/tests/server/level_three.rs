@@ -252,3 +252,38 @@ fn unchecked_call_is_not_sent_to_an_older_node() {
     assert_eq!(status(&cluster.text(client)), 403);
     assert!(cluster.idle(0));
 }
+
+#[test]
+fn level_3_revives_no_public_access_that_level_2_ignores() {
+    for level in [Two, Three] {
+        let site = &mut Deployment::new(&[level]);
+        site.start(listener("acme-db", "tcp"));
+        site.set_file(
+            0,
+            "[{endpoint: acme-*, users-file: users}, {endpoint: '*', access: public}]",
+        );
+        assert_eq!(site.visit("CONNECT acme-db", ""), 407, "{level:?}");
+        site.set_file(0, "[{endpoint: acme-*, networks: 203.0.113.0/24}]");
+        site.ok("PUT /rules/acme-db?confirm=true", r#"{"access": "public", "inherit": false}"#);
+        assert_eq!(site.visit("CONNECT acme-db", ""), 407, "{level:?}");
+    }
+}
+
+#[test]
+fn declaration_that_a_reload_adds_at_level_2_counts_for_a_node_at_level_3() {
+    let site = &mut Deployment::new(&[Three, Two]);
+    let agent = site.start(listener("acme-a", ""));
+    site.reload(agent, listener("acme-a", "public"));
+    site.pass(Duration::from_secs(3));
+    assert_eq!(site.visit("GET acme-a", ""), 200);
+}
+
+#[test]
+fn public_agent_without_access_reports_is_displaced_too() {
+    let site = &mut Deployment::new(&[Three]);
+    site.reports_access = false;
+    site.start(listener("acme-a", "public"));
+    let protected = site.start(listener("acme-a", "password"));
+    site.stop(protected);
+    assert_ne!(site.visit("GET acme-a", ""), 200);
+}

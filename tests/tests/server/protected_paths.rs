@@ -19,8 +19,11 @@ fn only_the_listed_paths_need_the_password() {
         assert_eq!([site.visit(&line, ""), site.visit(&line, BOB)], [401, 200], "{path}");
     }
     assert!(site.fetch(STRANGER, "GET acme-a/admin", BOB).contains("private"));
-    let response =
-        site.fetch(STRANGER, "GET acme-a/blog", &format!("{BOB}x-original-url: /admin\r\n"));
+    let response = site.fetch(
+        STRANGER,
+        "GET acme-a/blog",
+        &format!("{BOB}x-original-url: /admin\r\nSCRIPT_NAME: /admin\r\n"),
+    );
     assert!(status(&response) == 200 && !response.contains("private"), "{response}");
     let request = site.agents[0].requests.last().unwrap();
     assert!(!request.contains("authorization") && !request.contains("/admin"), "{request}");

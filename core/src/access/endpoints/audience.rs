@@ -77,7 +77,8 @@ pub(crate) enum Source<'a> {
 #[derive(Default, Debug)]
 pub(crate) struct Comparer {
     has_no_new_users: BTreeMap<[usize; 2], bool>,
-    unbanned: BTreeMap<[usize; 2], Vec<IpNet>>,
+    /// The networks of the first list in the key that none of the other lists covers.
+    unbanned: BTreeMap<Vec<usize>, Arc<[IpNet]>>,
 }
 
 impl<'a> Audience<'a> {
@@ -296,16 +297,23 @@ impl Comparer {
     }
 
     fn unbanned_in(&mut self, old: &NetworkSet, new: &Audience<'_>, limit: usize) -> Vec<IpNet> {
-        let candidates = match new.denylists().max_by_key(|set| set.networks().len()) {
-            Some(longest) if longest.allocation_id() == old.allocation_id() => &[],
-            Some(longest) => {
-                let compare = || old.not_covered_by(longest).collect();
-                let key = [old.allocation_id(), longest.allocation_id()];
-                self.unbanned.entry(key).or_insert_with(compare).as_slice()
-            }
-            None => old.networks(),
-        };
-        let sets: Vec<_> = new.denylists().collect();
+        let mut sets: Vec<_> = new.denylists().collect();
+        if sets.iter().any(|set| set.allocation_id() == old.allocation_id()) {
+            return Vec::new();
+        }
+        sets.sort_by_key(|set| core::cmp::Reverse(set.networks().len()));
+        let mut key = vec![old.allocation_id()];
+        let mut remaining: Option<Arc<[IpNet]>> = None;
+        for set in sets.iter().take_while(|set| set.networks().len() >= LONG_LIST) {
+            key.push(set.allocation_id());
+            let networks = remaining.as_deref().unwrap_or(old.networks()).iter().copied();
+            let uncovered =
+                networks.filter(|network| !NetworkSet::together_cover(&[set], *network));
+            remaining = Some(Arc::clone(
+                self.unbanned.entry(key.clone()).or_insert_with(|| uncovered.collect()),
+            ));
+        }
+        let candidates = remaining.as_deref().unwrap_or(old.networks());
         let is_unbanned = |network: &IpNet| !NetworkSet::together_cover(&sets, *network);
         candidates.iter().copied().filter(is_unbanned).take(limit).collect()
     }
@@ -327,9 +335,8 @@ impl Comparer {
             Password, Paths, Private, Token,
         };
         match (new, old) {
-            (Token | Private(_), Token) | (Certificate, Certificate) => true,
             // A token also passes a login.
-            (Token, Login(_)) => true,
+            (Token | Private(_), Token) | (Certificate, Certificate) | (Token, Login(_)) => true,
             (Password(new), Password(old)) => {
                 let key = [new.allocation_id(), old.allocation_id()];
                 *self.has_no_new_users.entry(key).or_insert_with(|| new.is_subset_of(old))
@@ -354,3 +361,6 @@ impl Comparer {
 pub(crate) fn is_allowlist(networks: &[IpNet]) -> bool {
     !networks.is_empty() && networks.iter().all(|network| network.prefix_len() > 0)
 }
+
+/// The length from which the comparison with a denylist is remembered.
+const LONG_LIST: usize = 64;

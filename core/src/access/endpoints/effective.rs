@@ -142,7 +142,8 @@ impl<'a> EffectiveRule<'a> {
                 self.exemptions = Some(layer);
             }
         }
-        let decides = layer.states_access() || role == Role::FileWithTokens;
+        let decides = layer.states_access() && !self.blocks_public_access(layer)
+            || role == Role::FileWithTokens;
         if decides {
             self.credentials.get_or_insert(layer);
         }
@@ -150,6 +151,17 @@ impl<'a> EffectiveRule<'a> {
             self.exemptions.get_or_insert(layer);
         }
         self.passthrough |= rule.passthrough && role != Role::BelowFile;
+    }
+
+    /// Returns whether `layer` has an `access: public` that lower security levels ignore. Level 3
+    /// applies more rules than they do, and that must not open an endpoint.
+    fn blocks_public_access(&self, layer: Layer<'a>) -> bool {
+        let hides_credentials = |earlier: &Layer<'a>| {
+            earlier.omitted == Omitted::Credentials && earlier.has_own_credentials()
+        };
+        matches!(layer.rule.authentication, Authentication::Public)
+            && (layer.role == Role::BelowFile && !layer.rule.inherits()
+                || self.layers().any(hides_credentials))
     }
 
     pub(super) fn layers(&self) -> impl Iterator<Item = &Layer<'a>> {
@@ -435,7 +447,7 @@ impl<'a> EffectiveRule<'a> {
     /// Returns a key of the managed `rule` that has no effect, because the file decides instead.
     pub(super) fn overridden_key(&self, rule: &Rule) -> Option<&'static str> {
         if rule.states_access()
-            && self.credentials.is_some_and(Layer::is_from_file)
+            && self.credentials.is_none_or(Layer::is_from_file)
             && rule.authentication != *self.authentication()
         {
             Some(rule.credentials_key())

@@ -393,12 +393,14 @@ impl RuleKeys {
             field(if field(self).is_empty() { previous } else { self }).clone()
         };
         let credentials = if self.access.is_some() { self } else { previous };
+        // A new list names the paths to protect, and not those that it drops.
+        let protected_paths = [&previous.protected_paths[..], &self.protected_paths].concat();
         Self {
             access: credentials.access,
             users: credentials.users.clone(),
             allow: credentials.allow.clone(),
             public_paths: list(|keys| &keys.public_paths),
-            protected_paths: list(|keys| &keys.protected_paths),
+            protected_paths,
             cors_preflight: self.cors_preflight || previous.cors_preflight,
             methods: list(|keys| &keys.methods),
             paths: list(|keys| &keys.paths),

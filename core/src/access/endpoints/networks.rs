@@ -33,11 +33,6 @@ impl NetworkSet {
         self.0.as_ptr().addr()
     }
 
-    /// Iterates over the networks that `other` does not cover completely.
-    pub(super) fn not_covered_by(&self, other: &Self) -> impl Iterator<Item = IpNet> {
-        self.0.iter().copied().filter(move |network| !Self::together_cover(&[other], *network))
-    }
-
     /// Returns whether every address of `network` is in one of the `sets`.
     pub(super) fn together_cover(sets: &[&Self], network: IpNet) -> bool {
         let mut next = network.network();

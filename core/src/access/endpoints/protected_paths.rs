@@ -11,14 +11,19 @@ use crate::protocols::head::RequestHead;
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct ProtectedPaths {
     patterns: Vec<PathPattern>,
-    /// For each pattern, the text with which the [`simplify`]d paths that it protects start.
+    /// The texts with which the [`simplify`]d forms of the protected paths start.
     prefixes: Vec<String>,
+    /// The simplified paths of the directories whose index page is protected.
+    directories: Vec<String>,
 }
 
 impl ProtectedPaths {
     pub(super) fn new(patterns: Vec<PathPattern>) -> Self {
-        let prefixes = patterns.iter().map(protected_prefix).collect();
-        Self { patterns, prefixes }
+        let mut prefixes: Vec<_> = patterns.iter().map(protected_prefix).collect();
+        let directories = prefixes.iter().filter_map(|path| directory_of_index(path)).collect();
+        let aliases: Vec<_> = prefixes.iter().filter_map(|path| html_alias(path)).collect();
+        prefixes.extend(aliases);
+        Self { patterns, prefixes, directories }
     }
 
     /// Returns whether only a part of the site is protected.
@@ -39,7 +44,9 @@ impl ProtectedPaths {
     /// Returns whether this list protects every path that `other` protects.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         !self.is_partial()
-            || other.is_partial() && other.prefixes.iter().all(|path| self.includes(path))
+            || other.is_partial()
+                && other.prefixes.iter().all(|path| self.includes_all_below(path))
+                && other.directories.iter().all(|path| self.includes(path))
     }
 
     fn may_include(&self, path: &[u8]) -> bool {
@@ -57,12 +64,20 @@ impl ProtectedPaths {
         // A URL parser reads `//host/admin` as the path `/admin`.
         let after_slashes = text.trim_start_matches(SEPARATORS);
         let has_host = text.len() - after_slashes.len() > 1;
+        // Servers also disagree about which separator ends that host.
+        if has_host && has_other_separators {
+            return true;
+        }
         let after_host = after_slashes.split_once(SEPARATORS).filter(|_| has_host);
         self.includes(&simplify(&text))
             || after_host.is_some_and(|(_, path)| self.includes(&simplify(path)))
     }
 
     fn includes(&self, simplified: &str) -> bool {
+        self.includes_all_below(simplified) || self.directories.iter().any(|one| one == simplified)
+    }
+
+    fn includes_all_below(&self, simplified: &str) -> bool {
         self.prefixes.iter().any(|prefix| simplified.starts_with(prefix))
     }
 }
@@ -75,6 +90,20 @@ fn protected_prefix(pattern: &PathPattern) -> String {
         prefix.pop();
     }
     prefix
+}
+
+/// Many servers serve the file `page.html` also as `page`.
+fn html_alias(prefix: &str) -> Option<String> {
+    let path = prefix.strip_suffix('/')?;
+    Some(path.strip_suffix(".html").map_or_else(|| format!("{path}.html/"), |it| format!("{it}/")))
+}
+
+/// Servers serve a file such as `index.php` also at the path of its directory.
+fn directory_of_index(prefix: &str) -> Option<String> {
+    let path = prefix.strip_suffix('/').unwrap_or(prefix);
+    let name = path.rsplit('/').next()?;
+    let directory = path.strip_suffix(name)?;
+    (name.split('.').next() == Some("index")).then(|| directory.into())
 }
 
 /// Removes from a decoded path everything that some server ignores. Each segment of the result
@@ -111,12 +140,19 @@ mod tests {
             /admin%252Fa /%61dmin /%2561dmin /\\admin /admin\\a /admin%5Ca /./admin /a/../admin \
             /a/..;/admin /a/%2e%2e/admin /admin;a /admin;a/b /;a/admin /;a%2Fb/admin /;a\\b/admin \
             /admin. /admin%20 /%20admin /admin.%20/a /admin%00 /admin%09 /admin%3Fa /admin#a \
-            /admin::$INDEX_ALLOCATION/a //host/admin /\\host/admin /%u0061dmin /%c1%a1dmin";
+            /admin::$INDEX_ALLOCATION/a //host/admin /\\host/admin /%u0061dmin /%c1%a1dmin \
+            /admin.html //a%2Fb@host/admin";
         for path in paths.split_whitespace() {
             for pattern in ["/admin/*", "/admin", "/Admin/", "/adm*", "/*"] {
                 assert!(protects(pattern, path), "{pattern} {path}");
             }
         }
+    }
+
+    #[test]
+    fn other_paths_of_a_protected_file_are_protected() {
+        assert!(protects("/secret.html", "/secret") && protects("/docs/index.php", "/docs/"));
+        assert!(protects("/index.html", "/") && !protects("/index.html", "/a"));
     }
 
     #[test]

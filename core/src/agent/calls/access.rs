@@ -66,6 +66,25 @@ impl From<RuleRejection> for Denial {
     }
 }
 
+/// Checks a new call against the declaration and the rule of its listener.
+pub(super) fn admit_call(
+    listener: &Listener,
+    needs_declaration: bool,
+    head: &mut RequestHead,
+    end: bool,
+    now: Option<UnixTime>,
+) -> Result<Admitted, Denial> {
+    // The tunnel was registered before a reload withdrew the declaration.
+    if needs_declaration && !listener.is_declared {
+        let refusal = (crate::protocols::checked::build_refusal(), BytesMut::new());
+        return Err(Denial::Reply(Box::new(refusal), Some(Reason::Forbidden)));
+    }
+    listener
+        .access_rule
+        .as_ref()
+        .map_or(Ok(Admitted::default()), |rule| admit(rule, head, end, now))
+}
+
 /// Checks a request from a node against a listener's rule, and strips the credentials that are meant
 /// for the agent. `end` is set if the request has no body.
 pub(super) fn admit(

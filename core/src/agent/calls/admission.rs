@@ -64,15 +64,8 @@ impl CallContext<'_> {
         let resumes = is_tcp && crate::protocols::resume::is_resume_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX_HEADER).is_none();
         let needs_declaration = checked::read(&head.fields) == Some(false);
-        let allowed = match &listener.access_rule {
-            // The tunnel was registered before a reload withdrew the declaration.
-            _ if needs_declaration && !listener.is_declared => {
-                let refusal = (checked::build_refusal(), BytesMut::new());
-                Err(Denial::Reply(Box::new(refusal), Some(Reason::Forbidden)))
-            }
-            Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
-            None => Ok(Admitted::default()),
-        };
+        let allowed =
+            access::admit_call(listener, needs_declaration, &mut head, end, self.io.unix_time());
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
         let routed = selected.map_err(|why| Denial::Rule((why, None)));
         let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));

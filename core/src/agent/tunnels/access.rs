@@ -48,6 +48,12 @@ struct TunnelAccess {
     report: Option<AccessReport>,
 }
 
+impl TunnelAccess {
+    fn is_active(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| !report.standby)
+    }
+}
+
 impl AccessView {
     pub(super) fn new(listener: &Listener) -> Self {
         let private = listener.tcp.filter(|tcp| tcp.private).map(|_| Restriction::Private);
@@ -113,6 +119,15 @@ impl AccessView {
             self.former_nodes.insert(0, node);
         }
         self.former_nodes.truncate(REPORTED_NODES_MAX);
+    }
+
+    /// Returns whether a tunnel's node has reported that the listener is not on standby.
+    pub(super) fn is_active_on(&self, conn: ConnId) -> bool {
+        self.tunnels.iter().any(|tunnel| tunnel.conn == conn && tunnel.is_active())
+    }
+
+    pub(super) fn is_active_everywhere(&self) -> bool {
+        self.tunnels.iter().all(TunnelAccess::is_active)
     }
 
     pub(super) fn on_access_report(&mut self, conn: ConnId, report: AccessReport) {

@@ -50,11 +50,13 @@ impl Tunnels {
             return self.give_up(io, at, NAME_IN_USE);
         }
         group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
-        // At level 3, a fallback takes over only once, because a later protection must last.
-        if has_level_three && !standby {
+        let yields_again = standby && group.access.is_active_on(conn);
+        group.access.on_access_report(conn, report);
+        // At level 3, a fallback takes over only once, because a later protection must last. While
+        // it takes over, some nodes still know the previous agent.
+        if has_level_three && (yields_again || group.access.is_active_everywhere()) {
             group.role = Some(Role::Primary);
         }
-        group.access.on_access_report(conn, report);
         if is_current && standby && !name_in_use && self.sharing_terms(at).is_displacement_final {
             self.has_displaced_listener = true;
             self.group_mut(at).access.is_displaced = true;

@@ -36,7 +36,7 @@ impl ControlPlane {
             }
             ToControlPlane::AgentRestricted(target, restrictions) => {
                 self.update_routing(|routing, cx| {
-                    routing.on_agent_restricted(cx, target, restrictions)
+                    routing.on_agent_restricted(cx, target, restrictions);
                 });
             }
             ToControlPlane::AgentDeclared(target, declaration) => {

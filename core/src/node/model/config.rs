@@ -18,7 +18,7 @@ use crate::node::model::certificates::Row;
 use crate::node::model::status::BuildInfo;
 use crate::node::model::status::Renderer;
 use crate::node::model::stored_state::StoredState;
-use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::head::Fields;
 use crate::protocols::{rpc, udp};
 use crate::proxy::error_page::ErrorPage;
 use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
@@ -392,15 +392,11 @@ impl NodeConfig {
     }
 
     /// Returns whether only an agent's declaration can grant an HTTP request that has passed the
-    /// checks of `rule`. Without a `head`, the result holds for all paths without an exemption.
-    pub(crate) fn requires_grant(
-        &self,
-        rule: Option<&EffectiveRule<'_>>,
-        head: Option<&RequestHead>,
-    ) -> bool {
+    /// checks of `rule`, unless its path is exempt.
+    pub(crate) fn requires_grant(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
         self.security_level >= SecurityLevel::Three
             && !self.checks_every_client()
-            && !rule.is_some_and(|rule| rule.grants(head))
+            && !rule.is_some_and(|rule| rule.grants(None))
     }
 
     /// Returns whether the proxy port requires a token or a certificate, unless a rule lifts that.

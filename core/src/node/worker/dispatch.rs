@@ -79,11 +79,8 @@ impl Worker {
             }
             Action::AgentStateChanged(endpoint, state) => {
                 let target = self.io.tunnel(conn);
-                self.io.send_to_control_plane(ToControlPlane::AgentState {
-                    endpoint,
-                    target,
-                    state,
-                });
+                let message = ToControlPlane::AgentState { endpoint, target, state };
+                self.io.send_to_control_plane(message);
             }
             Action::AgentDistanceChanged(endpoint, distance) => {
                 let target = self.io.tunnel(conn);
@@ -117,7 +114,7 @@ impl Worker {
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::UntrustedProxy(found) => {
-                self.reporter.report_untrusted_proxy(&mut self.io, *found)
+                self.reporter.report_untrusted_proxy(&mut self.io, *found);
             }
             Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
             Action::Report(event) => self.io.events.push(*event),
@@ -299,7 +296,7 @@ impl Worker {
             }
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::UntrustedProxy(found) => {
-                self.reporter.report_untrusted_proxy(&mut self.io, *found)
+                self.reporter.report_untrusted_proxy(&mut self.io, *found);
             }
             Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
             Action::Report(event) => self.io.events.push(*event),

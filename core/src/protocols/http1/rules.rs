@@ -290,7 +290,10 @@ pub(crate) fn is_hop_by_hop(name: &[u8]) -> bool {
 /// Returns whether a field is one that some services use to override the request's method or path,
 /// such as `X-HTTP-Method-Override`.
 pub(crate) fn is_override_header(name: &[u8]) -> bool {
-    const OVERRIDES: [&[u8]; 5] = [
+    const OVERRIDES: [&[u8]; 7] = [
+        // WSGI servers remove this prefix from the path.
+        b"script-name",
+        b"x-script-name",
         b"x-original-url",
         b"x-rewrite-url",
         b"x-http-method",

@@ -493,7 +493,8 @@ fn is_security_setting(name: &str) -> bool {
 /// The error for a configuration file that is a list, and so is probably a rules file.
 const NOT_A_MAPPING: &str = "expected keys and values, not a list. If this is a rules file, \
      check the configuration file that refers to it: pico config check pico.yaml";
-const EMPTY_RESTRICTION: &str = "expected at least one value; remove the key to allow everything";
+const EMPTY_RESTRICTION: &str =
+    "expected at least one value; remove the key if you want no such restriction";
 
 /// The key whose value is the list of an agent's listeners.
 pub(crate) const LISTENERS_KEY: &str = "listeners";
@@ -657,7 +658,7 @@ mod tests {
             "4:5: c: expected a value",
             "5:11: duplicate key d.e; remove one of the two",
             "6:1: duplicate key b; remove one of the two",
-            "7:10: access.paths: expected at least one value; remove the key to allow everything",
+            "7:10: access.paths: expected at least one value; remove the key if you want no such restriction",
             "8:1: duplicate key d; move the keys of this section into the first one",
         ];
         assert_eq!(message.collect::<Vec<_>>(), expected);

@@ -107,7 +107,7 @@ impl EffectiveAccess<'_> {
 
     /// Returns an address as people know it.
     pub(super) fn display(self, address: &Address) -> String {
-        let domain = self.config.public_url.as_ref().map(|url| url.bare_host());
+        let domain = self.config.public_url.as_ref().map(crate::routing::PublicUrl::bare_host);
         match address {
             Address::Site(name) => domain.map_or(name.clone(), |domain| format!("{name}.{domain}")),
             Address::Domain(host) => host.clone(),

@@ -60,9 +60,9 @@ impl Comparison<'_> {
             names.iter().filter_map(|name| name.strip_suffix("-*")).collect();
         let mut endpoints: BTreeSet<EndpointId> =
             names.iter().filter_map(|name| name.parse().ok()).collect();
-        if !tenants.is_empty() {
-            let online = self.after.routes.entries().map(|(key, _)| &key.id);
-            endpoints.extend(online.filter(|id| tenants.contains(id.tenant_name())).cloned());
+        for tenant in tenants.iter().filter_map(|name| name.parse().ok()) {
+            let online = self.after.routes.ids_with_prefix(&tenant);
+            endpoints.extend(online.filter(|id| id.tenant_name() == tenant.as_str()).cloned());
         }
         if let Some(history) = self.after.history {
             endpoints
@@ -93,8 +93,9 @@ impl Comparison<'_> {
         let mut endpoints: BTreeSet<EndpointId> =
             single.iter().filter_map(|pattern| pattern.as_str().parse().ok()).collect();
         if !wide.is_empty() {
-            let online = self.after.routes.entries().map(|(key, _)| &key.id).take(SCANNED_MAX);
-            endpoints.extend(online.filter(|id| wide.iter().any(|one| one.fits(id))).cloned());
+            let online = self.after.routes.entries().map(|(key, _)| &key.id);
+            let affected = online.filter(|id| wide.iter().any(|one| one.fits(id)));
+            endpoints.extend(affected.take(SCANNED_MAX).cloned());
         }
         let mut addresses = self.addresses_of(&endpoints);
         addresses.extend(wide.iter().map(|pattern| Address::Site(pattern.as_str().into())));
@@ -143,7 +144,7 @@ impl Comparison<'_> {
             change.opened = new.is_some();
             return findings.changes.extend((change.before != change.after).then_some(change));
         };
-        let is_locked_out = findings.note_remaining_access(self.after, destination, old, new);
+        let is_locked_out = findings.note_remaining_access(self, destination, old, new);
         if let Some(lost) = findings.comparer.lost_condition(old, new) {
             change.opened = true;
             if change.before == change.after {
@@ -161,7 +162,8 @@ impl Comparison<'_> {
         } else if new.is_nobody() && !old.is_nobody() {
             let registry = &self.after.snapshot.registry;
             let is_suspended = registry.suspended.get(owning_tenant(&destination.name)).is_some();
-            if destination.agents != Agents::Never && !is_suspended && !is_locked_out {
+            let is_known = destination.name.parse().is_ok_and(|id| self.after.is_known(&id));
+            if is_known && !is_suspended && !is_locked_out {
                 change.warning_code = Some("access_closed".into());
             }
         } else {
@@ -195,13 +197,18 @@ impl Findings {
     /// endpoint can no longer connect.
     fn note_remaining_access(
         &mut self,
-        after: EffectiveAccess<'_>,
+        Comparison { after, visible, .. }: Comparison<'_>,
         Destination { name, way, .. }: &Destination,
         old: &Audience<'_>,
         new: &Audience<'_>,
     ) -> bool {
         if self.unbanned.len() <= NETWORKS_MAX {
-            let networks = self.comparer.unbanned(old, new, NETWORKS_MAX + 1);
+            // A tenant may not read the operator's lists.
+            let mut known = old.clone();
+            known
+                .conditions
+                .retain(|one| visible.is_all() || !matches!(one.source, Source::FileRule(_)));
+            let networks = self.comparer.unbanned(&known, new, NETWORKS_MAX + 1);
             self.unbanned.extend(networks.iter().map(ToString::to_string));
         }
         if *way == Way::Http && name.parse().is_ok_and(|id| after.hides_public_agent(&id)) {
@@ -237,7 +244,7 @@ impl Findings {
         }
         if !unbanned.is_empty() {
             let more = if unbanned.len() > NETWORKS_MAX { " and more" } else { "" };
-            let networks = Vec::from_iter(unbanned.into_iter().take(NETWORKS_MAX)).join(", ");
+            let networks = unbanned.into_iter().take(NETWORKS_MAX).collect::<Vec<_>>().join(", ");
             let text = format!("the denylist no longer covers {networks}{more}");
             warnings.add("networks_unbanned", [text]);
         }

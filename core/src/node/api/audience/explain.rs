@@ -86,7 +86,9 @@ impl ClusterQuery for ExplainQuery {
                 }
             }
         }
-        groups.sort_by_key(|(bits, ..)| strictness(&Vec::from_iter(Restriction::from_bits(*bits))));
+        groups.sort_by_key(|(bits, ..)| {
+            strictness(&Restriction::from_bits(*bits).collect::<Vec<_>>())
+        });
         let complete = |(_, mut answer, nodes): (u16, api::Address, _)| {
             let protocol = Protocol::ALL.into_iter().find(|one| one.name() == answer.protocol);
             if let Some((protocol, id)) = protocol.zip(answer.endpoint.parse().ok()) {
@@ -156,7 +158,7 @@ impl ExplainQuery {
             address,
             endpoint: name.clone(),
             protocol: way.protocol().name().into(),
-            online: !matches!(agents, Agents::Never | Agents::Offline),
+            online: *agents != Agents::Offline,
             audience: audience.summary(),
             conditions: conditions.map(|condition| describe(condition, is_operator)).collect(),
             advice: advice(access, name, &audience).map(String::from),
@@ -207,7 +209,10 @@ fn describe(
             format!("clients need a token, or a login from {}", list(accounts.entries().collect()))
         }
         Requirement::Private(_) => "clients need a token of the endpoint's user".into(),
-        Requirement::AgentCredentials(_) => "clients need a password, login or private link".into(),
+        Requirement::AgentCredentials(_) => {
+            "clients need a password, login or private link, unless the agent exempts the path"
+                .into()
+        }
         Requirement::AgentNetworks(_) => "clients must be in an allowed network".into(),
         Requirement::Networks(networks) => {
             format!(

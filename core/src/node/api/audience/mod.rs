@@ -12,6 +12,7 @@ pub(in crate::node) use changes::{AccessChanges, Comparison};
 pub(in crate::node) use explain::ExplainQuery;
 
 use crate::access::endpoints::EffectiveRule;
+use crate::access::endpoints::Rules;
 use crate::access::endpoints::audience::{Audience, Condition, Requirement, Source};
 use crate::basics::prelude::*;
 use crate::cluster::history::History;
@@ -46,8 +47,6 @@ pub(in crate::node) enum Way {
 /// The least restricted of an endpoint's agents.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::node) enum Agents {
-    /// No agent has had the endpoint, as far as the history shows.
-    Never,
     Undeclared,
     Protected,
     Declared(Declaration),
@@ -89,11 +88,11 @@ impl<'a> EffectiveAccess<'a> {
             Agents::Declared(Declaration::Networks) => {
                 audience.require(Requirement::AgentNetworks(name), AGENT);
             }
-            Agents::Never | Agents::Undeclared | Agents::Declared(_) | Agents::Offline => {}
+            Agents::Undeclared | Agents::Declared(_) | Agents::Offline => {}
         }
-        if is_http && self.config.requires_grant(rule.as_ref(), None) {
+        if is_http && self.config.requires_grant(rule.as_ref()) {
             let (requirement, source) = match agents {
-                Agents::Never | Agents::Undeclared => (Requirement::Undeclared, LEVEL),
+                Agents::Undeclared => (Requirement::Undeclared, LEVEL),
                 Agents::Offline => (Requirement::Declaration(name), LEVEL),
                 Agents::Declared(Declaration::Public) => (Requirement::Nothing, PUBLIC_FLAG),
                 Agents::Declared(Declaration::Networks) | Agents::Protected => return audience,
@@ -137,14 +136,13 @@ impl<'a> EffectiveAccess<'a> {
         audience
     }
 
-    /// Returns the least restricted agent of an endpoint, or of the endpoints of a pattern.
+    /// Returns the least restricted agent of an endpoint. A pattern counts as offline.
     pub(in crate::node) fn agents_of(self, name: &str, protocol: Protocol) -> Agents {
-        let Ok(id) = name.parse::<EndpointId>() else { return Agents::Never };
+        let Ok(id) = name.parse::<EndpointId>() else { return Agents::Offline };
         let key = RouteKey { protocol, id };
         let upstreams = self.routes.upstreams(&key).iter();
         let agents = upstreams.map(|upstream| self.agents.agents_behind(&key, upstream.place));
-        let may_return = || self.history.is_none_or(|history| history.has_served(&key.id));
-        agents.max().unwrap_or_else(|| if may_return() { Agents::Offline } else { Agents::Never })
+        agents.max().unwrap_or(Agents::Offline)
     }
 
     /// Returns the ways in which clients reach an endpoint.
@@ -168,18 +166,21 @@ impl<'a> EffectiveAccess<'a> {
         widest.filter(is_useful).unwrap_or_else(|| vec![Restriction::Blocked])
     }
 
-    /// Returns whether an agent's `public` has no effect only because a rule requires credentials.
-    /// If that rule is lost with the state directory, the endpoint becomes public.
+    /// Returns whether only a managed rule protects an endpoint whose agent is public. If that rule
+    /// is lost with the state directory, the endpoint becomes public.
     pub(in crate::node) fn hides_public_agent(self, id: &EndpointId) -> bool {
-        let is_managed_credential = |condition: &Condition<'_>| {
-            condition.is_rule_credential() && matches!(condition.source, Source::ManagedRule(_))
+        let protects = |rules: &Rules| {
+            let rule = rules.of(id);
+            let needs_credentials = match &rule {
+                Some(rule) => rule.authentication().is_required(self.snapshot.requires_tokens),
+                None => self.snapshot.requires_tokens,
+            };
+            needs_credentials || rule.is_some_and(|rule| rule.has_allowlist())
         };
         self.agents_of(id.as_str(), Protocol::Http) == Agents::Declared(Declaration::Public)
-            && self
-                .server_audience(self.snapshot.rules.of(id).as_ref(), Way::Http)
-                .conditions
-                .iter()
-                .any(is_managed_credential)
+            && !self.config.proxy_requires_certificate
+            && protects(&self.snapshot.rules)
+            && !protects(&self.snapshot.file_rules)
     }
 
     /// Returns whether security level 3 closes an online endpoint, or would close it.

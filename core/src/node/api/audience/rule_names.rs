@@ -39,7 +39,7 @@ impl<'a> EffectiveAccess<'a> {
         is_wanted: impl Fn(&EndpointId) -> bool,
     ) -> Vec<&'a EndpointId> {
         let all = self.routes.entries().map(|(key, _)| &key.id);
-        all.filter(|id| is_wanted(id)).take(CANDIDATES_MAX).collect()
+        all.take(CANDIDATES_MAX).filter(|id| is_wanted(id)).collect()
     }
 }
 

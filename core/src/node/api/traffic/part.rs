@@ -204,7 +204,8 @@ impl TrafficPart {
         self.agents.add(other.agents);
         for (key, bits) in other.widest {
             if self.widest.len() < MERGED_MAX || self.widest.contains_key(&key) {
-                let rank = |bits: &u16| strictness(&Vec::from_iter(Restriction::from_bits(*bits)));
+                let rank =
+                    |bits: &u16| strictness(&Restriction::from_bits(*bits).collect::<Vec<_>>());
                 let known = self.widest.entry(key).or_insert(bits);
                 *known = core::cmp::min_by_key(*known, bits, rank);
             }

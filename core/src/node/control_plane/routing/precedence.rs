@@ -186,10 +186,9 @@ impl Precedence {
             report.name_in_use = self.is_name_in_use(key, target);
             if let Target::Tunnel { worker, conn } = target
                 && let Some((agent, sent)) = self.tunnels.get_mut(&target)
+                && sent.replace(report.clone()).as_ref() != Some(&report)
                 && agent.wants_access_reports
-                && sent.as_ref() != Some(&report)
             {
-                *sent = Some(report.clone());
                 let message = ToWorker::ReportAccess(conn, report.clone().into());
                 out.push_back(Action::Send(worker, message));
             }

@@ -32,8 +32,8 @@ use web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets, WebServer};
 const CONFIG_KEY_FLAGS: [(&str, &str, &str); 13] = [
     (
         SECURITY_LEVEL_KEY,
-        "1|2",
-        "Security level; 2 is recommended [default: ask, or 1 in a script]",
+        "1|2|3",
+        "Security level; 3 is recommended [default: ask, or 1 in a script]",
     ),
     (
         PROXY_PORTS_KEY,

@@ -82,7 +82,7 @@ impl Plan {
         format!(
             r#"# Pico server for {domain}. Run `pico config reference` to list all keys.
 
-# Level 2 keeps endpoints from becoming public by accident. The default is 1.
+# Level 3 keeps each endpoint closed until it is protected or declared public. The default is 1.
 {level}
 
 {acme}{proxy}  public-url: "{public_url}"

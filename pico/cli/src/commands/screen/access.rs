@@ -11,7 +11,8 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
     }
     if !access.protected_paths.is_empty() {
         let paths = access.protected_paths.join(", ");
-        lines.push(format!("Public     {name}the agent protects only {paths}"));
+        lines
+            .push(format!("Public     {name}the agent requires no credentials outside of {paths}"));
     }
     if access.restrictions.contains(&Restriction::PublicPaths) {
         lines.push(format!("Public     {name}the server requires no credentials for some paths"));
@@ -67,10 +68,12 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     } else {
         format!("only clients {}", conditions.join(" and "))
     };
+    let is_partial = has(Restriction::PublicPaths) || !access.protected_paths.is_empty();
+    let exempt = if is_partial && !conditions.is_empty() { ", except on public paths" } else { "" };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
     let denied = if has(Restriction::Denylist) { "; some networks are denied" } else { "" };
     let unknown = if access.complete { "" } else { OLDER_SERVER_MESSAGE };
-    format!("{clients}{requests}{denied}{unknown}")
+    format!("{clients}{exempt}{requests}{denied}{unknown}")
 }
 
 const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, --basic-auth or \

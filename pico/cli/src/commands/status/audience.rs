@@ -42,7 +42,7 @@ fn describe(address: &Address, names_nodes: bool) -> String {
         lines.push(("because", format!("{} ({})", condition.text, condition.source)));
     }
     if address.conditions.is_empty() {
-        lines.push(("because", "no rule or agent restricts the endpoint".into()));
+        lines.push(("because", "no restriction of a rule or an agent applies".into()));
     }
     lines.extend(address.advice.clone().map(|advice| ("remedy", advice)));
     format_key_values(&lines, terminal_width())
