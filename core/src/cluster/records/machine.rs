@@ -52,6 +52,8 @@ pub enum Input {
     CopyFrom(InstanceId),
     /// A peer has died or left.
     PeerGone(InstanceId),
+    /// Gossip has caught up, so the peers' summaries are no longer from the past of their logs.
+    SummariesCurrent,
     /// The response body for an [`Action::Pull`] to this peer, or `None` if the request failed.
     Pulled(InstanceId, Option<Bytes>),
     /// Records that a peer has sent unasked.
@@ -475,6 +477,7 @@ impl crate::Machine for Machine {
             Input::Advertised(peer, summary) => self.pulls.update_peer(peer, summary),
             Input::CopyFrom(peer) => self.pulls.add_source(peer),
             Input::PeerGone(peer) => self.pulls.remove_peer(peer),
+            Input::SummariesCurrent => self.pulls.require_current_summaries(),
             Input::Pulled(peer, body) => self.receive_page(now, peer, body.as_deref()),
             Input::Pushed(Push(records)) => self.receive(now, records),
             Input::Restore(records) => self.restore(records),

@@ -128,6 +128,14 @@ impl Pulls {
         self.peers_ahead.remove(&instance);
     }
 
+    /// Forgets having caught up with the peers that are ahead. An earlier summary can match the
+    /// records that this node had stored before its restart.
+    pub(super) fn require_current_summaries(&mut self) {
+        for (instance, peer) in &mut self.peers {
+            peer.synced &= !self.peers_ahead.contains(instance);
+        }
+    }
+
     /// Returns whether this node has caught up with every peer at least once.
     pub(super) fn is_synced(&self) -> bool {
         self.peers.values().all(|peer| peer.synced)

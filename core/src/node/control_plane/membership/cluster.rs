@@ -326,6 +326,7 @@ impl Cluster {
                 }
                 gossip::Action::Ready { complete } if self.peers_have_records => {
                     self.awaiting_records = Some(complete);
+                    events.push(Event::Records(records::Input::SummariesCurrent));
                 }
                 gossip::Action::Ready { complete } => {
                     events.push(self.on_initial_sync_done(complete));

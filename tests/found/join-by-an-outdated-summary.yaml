@@ -1,0 +1,93 @@
+# An old summary in a peer's log matched the restarted node's disk, so it joined without new rules.
+seed: 200371
+shape:
+  nodes: 3
+  node-added-at: 0s
+  init: false
+  security-level: 2
+  workers: 1
+  agents: 1
+  tunnels: 1
+  retry-for: 0s
+  client-only-nodes: 1
+  shortcut-requests: 1
+  endpoints: 1
+  clients: 1
+  lanes: 1
+  zones: 1
+  keys: true
+  tls: false
+  http2: true
+  health-checks: false
+  history: false
+  disk: true
+  clock-skew: 0s
+  tcp: false
+  tcp-ways: []
+  proxy-protocol: false
+  private: false
+  udp: false
+  forwarders: false
+  rules-every: 0s
+  quotas: {}
+  acme: false
+  ca-quirks: []
+  acme-renewal: false
+  token-lifetime: 4m
+  balancer: false
+  operator: true
+  cluster-queries: true
+  tenants: true
+  public-ports: true
+  login: false
+  retires-late: 3s
+  accept-every: 0s
+  drain-delay: 0s
+  grace-period: 1m
+  streams: 1024
+  window-bytes: 65536
+  outbox-bytes: 262144
+  memory-limit: 0
+  join: first
+  gossip-only: false
+  name-bytes: 0
+  remembered: 1day
+  mixed: false
+  production-order: true
+link:
+  latency: 20ms
+  jitter: 20ms
+  zone-latency: 2ms
+  loss: 0.0
+  burst: 1
+  duplicate: 0.0
+  reorder: 0.0
+  corrupt: 0.0
+  mtu: 1400
+  rate: 0
+  queue: 262144
+  window: 0
+load:
+  requests: 160
+  late: 6
+  only:
+  - 165
+  every: 0s
+  body-bytes: 100
+  small: 0.0
+  kinds: []
+  greedy-endpoints: 0
+  paused-endpoints: 0
+warm-up: 18s
+heal: 1m
+patience: 5m
+faults:
+- fault: power-loss
+  who: node-1
+  at: 20s
+  back: 40s
+expect:
+  failed: null
+  median: null
+  p99: null
+  max: null
