@@ -28,7 +28,7 @@ pub enum Excuse {
     InvalidToken,
     /// A shutdown has reached the end of its grace period.
     GracePeriod,
-    /// A draining node has closed an idle connection or its port while the request was on its way.
+    /// A draining or saturated node has closed a connection or port while the request was on its way.
     CloseRace,
     /// A client has sent its FIN, and the response has taken more than a second.
     HalfClosed,

@@ -5,7 +5,7 @@ use super::path::{Failure, Path};
 use super::routes::Destination;
 use super::{Cursor, Excuse, Violation, arrivals};
 use crate::actors::{Arrival, Client, Outcome, Plan, Record, SICK};
-use crate::case::{Kind, Role};
+use crate::case::{Fault, Kind, Role};
 use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::{Instance, Run};
@@ -117,7 +117,8 @@ impl FinishedRequest<'_> {
             })
     }
 
-    /// Returns whether a draining node has closed a connection that was idle or not yet accepted.
+    /// Returns whether a draining node has closed a connection that was idle or not yet accepted,
+    /// or a saturated node has shed a connection on which the request was pipelined.
     pub(super) fn has_lost_close_race(&self, run: &Run) -> bool {
         let Outcome::Broken { begun: false, reused } = self.record.outcome else { return false };
         let entry = self.path.entry(run);
@@ -125,7 +126,10 @@ impl FinishedRequest<'_> {
             node.member.role == Role::Node
                 && entry.is_none_or(|entry| reused && entry.member == node.member)
         };
+        let sheds = |fault: &Fault| matches!(fault, Fault::Overload { .. });
+        let is_unread = || arrivals(run, self.record.id).next().is_none();
         self.path.draining(run).any(is_closing)
+            || self.record.behind.is_some() && run.case.faults.iter().any(sheds) && is_unread()
     }
 
     /// Returns why the request may be delayed by more than a second.
