@@ -287,3 +287,16 @@ fn public_agent_without_access_reports_is_displaced_too() {
     site.stop(protected);
     assert_ne!(site.visit("GET acme-a", ""), 200);
 }
+
+#[test]
+fn agent_that_starts_on_standby_takes_over_only_once() {
+    let site = &mut Deployment::new(&[Three]);
+    let first = site.start(listener("acme-a", "password"));
+    site.start(listener("acme-a", "public"));
+    site.stop(first);
+    site.pass(Duration::from_secs(3));
+    assert_eq!(site.visit("GET acme-a", ""), 200);
+    let second = site.start(listener("acme-a", "password"));
+    site.stop(second);
+    assert_ne!(site.visit("GET acme-a", ""), 200);
+}

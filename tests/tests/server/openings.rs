@@ -225,9 +225,8 @@ impl Run {
             let line = format!("{} {}", visit.method, visit.name);
             match status(&self.site.fetch(visit.peer, &line, visit.credentials)) {
                 200 => {
-                    if std::mem::take(&mut visit.is_refused) && !visit.is_granted {
-                        openings.push(*visit);
-                    }
+                    let was_refused = std::mem::take(&mut visit.is_refused);
+                    openings.extend((was_refused && !visit.is_granted).then_some(*visit));
                 }
                 400..500 => {
                     visit.is_granted &= std::mem::replace(&mut visit.is_refused, true);

@@ -19,6 +19,8 @@ pub(super) struct AccessView {
     public_paths: Vec<String>,
     protected_paths: Vec<String>,
     pub(super) declaration: Option<Declaration>,
+    /// Since when no node has reported that the listener is on standby.
+    pub(super) active_since: Option<Instant>,
     tunnels: Vec<TunnelAccess>,
     /// The nodes of closed tunnels, which gossip may still list.
     former_nodes: Vec<InstanceId>,
@@ -46,12 +48,6 @@ struct TunnelAccess {
     /// Whether the node sends reports.
     sends_reports: bool,
     report: Option<AccessReport>,
-}
-
-impl TunnelAccess {
-    fn is_active(&self) -> bool {
-        self.report.as_ref().is_some_and(|report| !report.standby)
-    }
 }
 
 impl AccessView {
@@ -119,15 +115,6 @@ impl AccessView {
             self.former_nodes.insert(0, node);
         }
         self.former_nodes.truncate(REPORTED_NODES_MAX);
-    }
-
-    /// Returns whether a tunnel's node has reported that the listener is not on standby.
-    pub(super) fn is_active_on(&self, conn: ConnId) -> bool {
-        self.tunnels.iter().any(|tunnel| tunnel.conn == conn && tunnel.is_active())
-    }
-
-    pub(super) fn is_active_everywhere(&self) -> bool {
-        self.tunnels.iter().all(TunnelAccess::is_active)
     }
 
     pub(super) fn on_access_report(&mut self, conn: ConnId, report: AccessReport) {

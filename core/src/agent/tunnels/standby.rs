@@ -50,13 +50,13 @@ impl Tunnels {
             return self.give_up(io, at, NAME_IN_USE);
         }
         group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
-        let yields_again = standby && group.access.is_active_on(conn);
-        group.access.on_access_report(conn, report);
-        // At level 3, a fallback takes over only once, because a later protection must last. While
-        // it takes over, some nodes still know the previous agent.
-        if has_level_three && (yields_again || group.access.is_active_everywhere()) {
+        // At level 3, a fallback takes over only once, because a later protection must last.
+        let active_since = group.access.active_since.unwrap_or(io.now());
+        if has_level_three && io.now().since(active_since) >= TAKEOVER_TIME {
             group.role = Some(Role::Primary);
         }
+        group.access.active_since = (!standby).then_some(active_since);
+        group.access.on_access_report(conn, report);
         if is_current && standby && !name_in_use && self.sharing_terms(at).is_displacement_final {
             self.has_displaced_listener = true;
             self.group_mut(at).access.is_displaced = true;
@@ -71,3 +71,7 @@ impl Tunnels {
         io.log(LogEvent::Rejected { endpoint, service, status: 409, code: code.into() });
     }
 }
+
+/// The time in which all nodes learn that the previous agent has gone. Until then, a node can put its
+/// successor on standby again.
+const TAKEOVER_TIME: core::time::Duration = core::time::Duration::from_secs(3);

@@ -37,11 +37,17 @@ macro_rules! log_event {
     };
 }
 
-fn log_access_changes(changes: &str, total: usize, is_major: bool) {
-    if is_major {
-        warn!(target: PROCESS, changes, total, "the endpoints file has changed access");
-    } else {
-        info!(target: PROCESS, changes, total, "the endpoints file has changed access");
+fn log_access(event: &Event) {
+    if let Event::AudiencesChanged { changes, total, is_major, .. } = event {
+        let changes = changes.join("; ");
+        if *is_major {
+            warn!(target: PROCESS, changes, total, "the endpoints file has changed access");
+        } else {
+            info!(target: PROCESS, changes, total, "the endpoints file has changed access");
+        }
+    } else if let Event::UntrustedProxy { endpoint, proxy, .. } = event {
+        let hint = "all of its clients pass; add it to proxy.trusted-proxies";
+        warn!(target: PROCESS, %endpoint, %proxy, hint, "an allowlist admits an untrusted proxy");
     }
 }
 
@@ -70,11 +76,8 @@ pub fn node_event(event: &Event) {
     } else if matches!(event, Event::UsageFull) {
         let hint = "delete unused tenants; new usage is lost if this node stops before then";
         warn!(target: PROCESS, hint, "usage storage is full");
-    } else if let Event::AudiencesChanged { changes, total, is_major, .. } = event {
-        log_access_changes(&changes.join("; "), *total, *is_major);
-    } else if let Event::UntrustedProxy { endpoint, proxy, .. } = event {
-        let hint = "all of its clients pass; add it to proxy.trusted-proxies";
-        warn!(target: PROCESS, %endpoint, %proxy, hint, "an allowlist admits an untrusted proxy");
+    } else if matches!(event, Event::AudiencesChanged { .. } | Event::UntrustedProxy { .. }) {
+        log_access(event);
     } else if let Event::PortUnavailable { port, reason, .. } = event {
         let hint = "stop the program that uses the port, and give all nodes the same proxy.ports";
         warn!(target: PROCESS, port, reason, hint, "cannot listen on a public port");
