@@ -2279,9 +2279,9 @@
   replace: "false"
   killed-by: { tests: [server::inherit] }
 - name: rule-change-hides-the-tcp-endpoint-that-it-opens
-  file: core/src/node/api/management/rule_effects.rs
-  find: '" (TCP)", true'
-  replace: '" (TCP)", false'
+  file: core/src/node/api/audience/address.rs
+  find: "all.push(Address::Connect(id.clone()));"
+  replace: ""
   killed-by: { tests: [server::effective_access] }
 - name: replaced-rule-loses-its-denylist
   file: core/src/access/endpoints/effective.rs
@@ -2290,7 +2290,7 @@
   killed-by: { tests: [server::inherit] }
 - name: any-rule-opens-a-tcp-endpoint
   file: core/src/node/model/config.rs
-  find: "rule.is_none_or(|rule| !rule.authenticating_rule().states_access())"
+  find: "rule.is_none_or(|rule| !rule.states_access())"
   replace: "rule.is_none()"
   killed-by: { tests: [server::tcp_tokens] }
 - name: older-entry-node-bypasses-inherit
@@ -2659,6 +2659,26 @@
   find: "!adopt"
   replace: "(!adopt && false)"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: unchecked-call-needs-no-declaration
+  file: core/src/node/model/config.rs
+  find: "&& !self.checks_every_client()"
+  replace: "&& false"
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=3 }
+- name: side-effect-needs-no-confirmation
+  file: core/src/node/api/management/access_review.rs
+  find: "&& !tx.command.is_confirmed"
+  replace: "&& false"
+  killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=3 }
+- name: unmarked-call-reaches-an-undeclared-agent
+  file: core/src/node/connections/tunnel/registration.rs
+  find: "None if level < SecurityLevel::Three"
+  replace: "None if level <= SecurityLevel::Three"
+  killed-by: { tests: [server::level_three] }
+- name: unchecked-call-goes-to-an-older-node
+  file: core/src/node/connections/tunnel/outbound.rs
+  find: "if self.peer_ignores_marks"
+  replace: "if false"
+  killed-by: { tests: [server::level_three] }
 - name: wait-for-the-control-plane-never-ends
   file: core/src/node/worker/limiter/waits.rs
   find: "Some(now + timeout)"

@@ -46,9 +46,14 @@ impl Shape {
         self.operator = true;
     }
 
-    /// Returns whether the nodes run at security level 2.
+    /// Returns whether the nodes run at security level 2 or higher.
     pub const fn is_level_two(&self) -> bool {
-        self.init && self.security_level == 2
+        self.init && self.security_level >= 2
+    }
+
+    /// Returns whether the nodes run at security level 3.
+    pub const fn is_level_three(&self) -> bool {
+        self.init && self.security_level == 3
     }
 
     /// Returns a key that is set although it contradicts `init`.

@@ -20,7 +20,7 @@ pub struct Shape {
     /// Whether the nodes run the configuration that `pico init` writes, with users who publish
     /// [sites](crate::sites). This sets `tls`, `keys`, `disk`, `history`, `acme` and `operator`.
     pub init: bool,
-    /// The security level of the nodes with `init`: 1 or 2. Other nodes run at level 1.
+    /// The security level of the nodes with `init`: 1, 2 or 3. Other nodes run at level 1.
     pub security_level: u8,
     /// The number of workers per node.
     pub workers: u16,

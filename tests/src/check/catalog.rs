@@ -3,10 +3,10 @@
 use super::protection::Law;
 use super::{
     Checker, Invariant, Violation, acknowledged, answered, authorized, avoided, bounded, budgeted,
-    bytes, certified, cleared, conserved, counted, diagnosed, evicted, fair, ghosts, handshakes,
-    history, isolated, limited, logged_in, managed, moved, once, placed, ports, prefix, quiet,
-    replicated, rest, restarted, resumed, returned, revoked, ruled, running, sessions, streams,
-    survived, told, truth, unharmed, visited, withdrawn,
+    bytes, certified, cleared, conserved, counted, diagnosed, evicted, fair, ghosts, granted,
+    handshakes, history, isolated, limited, logged_in, managed, moved, once, placed, ports, prefix,
+    quiet, replicated, rest, restarted, resumed, returned, revoked, ruled, running, sessions,
+    streams, survived, told, truth, unharmed, visited, withdrawn,
 };
 use crate::run::Run;
 
@@ -295,7 +295,7 @@ pub fn checkers() -> Vec<Checker> {
             38,
             "closed",
             "an endpoint opens only by a command that asks for that",
-            |run| Law::Closed.check(run),
+            |run| granted::check(run).and_then(|()| Law::Closed.check(run)),
         ),
         Checker::new(
             39,

@@ -22,6 +22,7 @@ mod expected;
 mod fair;
 pub mod ghosts;
 pub mod gossipers;
+mod granted;
 mod handshakes;
 mod history;
 mod isolated;

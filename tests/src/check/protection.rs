@@ -83,7 +83,7 @@ impl Law {
             (_, Decision::Admitted { .. } | Decision::Restricted | Decision::RestrictedByAgent) => {
                 Self::Restricted
             }
-            (_, Decision::Private) => Self::Closed,
+            (_, Decision::Private | Decision::Undeclared) => Self::Closed,
             (_, Decision::UnknownHost | Decision::NotOwned | Decision::Closed) => Self::Owned,
         })
     }

@@ -10,8 +10,9 @@ use crate::case::{Member, Role, Shape};
 use crate::check::{disruptions, gossipers};
 use crate::draw::Draw as _;
 use crate::kernel::{Location, MachineId, ProcessId};
-use crate::sites::{Change, Policy, PolicyVersion, Site, Tenant};
+use crate::sites::{Change, Policy, PolicyVersion, Site, Tenant, Visit, covers};
 use core::net::SocketAddr;
+use core::ops::Range;
 use core::time::Duration;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
@@ -50,7 +51,7 @@ struct PendingChange {
 
 impl Administration {
     pub(super) fn new(seed: &Seed, shape: &Shape) -> Self {
-        let policy = Policy::new(shape.is_level_two());
+        let policy = Policy::new(shape);
         Self {
             versions: vec![PolicyVersion::new(policy, Instant::ZERO)],
             changes: Vec::new(),
@@ -76,10 +77,22 @@ impl Administration {
 
     /// Returns the policies that may have applied to the clients of a node in a period.
     pub fn in_force(&self, node: usize, from: Instant, until: Instant) -> &[PolicyVersion] {
+        &self.versions[self.versions_at(node, from, until)]
+    }
+
+    /// Like [`Self::in_force`], but returns the indexes of the versions.
+    pub fn versions_at(&self, node: usize, from: Instant, until: Instant) -> Range<usize> {
         let is_enforced = |version: &PolicyVersion| version.is_enforced(node, from);
         let first = self.versions.iter().rposition(is_enforced).unwrap_or_default();
         let count = self.versions.partition_point(|version| version.requested <= until.max(from));
-        &self.versions[first..count]
+        first..count
+    }
+
+    /// Returns whether the change that has led to a version states wider access for a visit, or its
+    /// author has accepted that as a side effect.
+    pub fn grants(&self, version: usize, site: Site, visit: &Visit) -> bool {
+        self.changes[version - 1].1.grants(&self.versions[version - 1].policy, site, visit)
+            || self.versions[version].accepted.iter().any(|name| covers(name, site.endpoint()))
     }
 
     /// Returns whether a tenant that owned an endpoint has been deleted, and with it the endpoint's
@@ -162,6 +175,9 @@ impl Run {
             request.path.insert_str(0, "/pico/v1/api");
             request.token = state.tokens.get(&Tenant::Alice).cloned();
         }
+        if state.versions.last().is_some_and(|version| !version.accepted.is_empty()) {
+            request.path += "?confirm=true";
+        }
         request.to = Some(*state.rng.pick(&nodes));
         let client = state.api_clients[usize::from(is_by_alice)];
         let index = self.world.host::<Operator>(client).queries().len();
@@ -175,6 +191,15 @@ impl Run {
         let queries = self.world.host::<Operator>(client).queries();
         let Some(query) = queries.get(index).cloned() else { return };
         let Some(ended) = query.ended else { return };
+        if query.body["code"] == "confirmation_required"
+            && let Some(version) = self.administration.versions.last_mut()
+            && let Some(request) = change.request().filter(|_| version.accepted.is_empty())
+        {
+            let listed = query.body["access_changes"].as_array().into_iter().flatten();
+            let opened = listed.filter(|address| address["opened"] == true);
+            version.accepted.extend(opened.filter_map(|it| Some(it["endpoint"].as_str()?.into())));
+            return self.send_change(change, request);
+        }
         if matches!(change, Change::Rule(..) | Change::Exception(..))
             && matches!(query.answer, Answer::Said(200 | 201, _))
             && let Some(version) = self.administration.versions.last_mut()

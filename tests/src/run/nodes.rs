@@ -106,6 +106,8 @@ impl Run {
         }
         if !shape.is_level_two() {
             config.security_level = SecurityLevel::One;
+        } else if shape.is_level_three() {
+            config.security_level = SecurityLevel::Three;
         }
         config.management = true;
         config.endpoint_metrics = usize::MAX;

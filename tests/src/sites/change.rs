@@ -1,7 +1,7 @@
 //! What the operator and the users do while traffic flows.
 
 use super::rule::{AGENT_PASSWORDS, NOBODY, PASSWORDS};
-use super::{DOMAIN, Policy, Rule, Site, Tenant, WILDCARD};
+use super::{DOMAIN, HostName, Policy, Rule, Site, Tenant, Visit, WILDCARD, covers};
 use crate::actors::Request;
 use crate::draw::Draw as _;
 use http::Method;
@@ -84,8 +84,11 @@ impl Change {
             3 => Self::Wildcard(!policy.has_wildcard || rng.chance(1, 2)),
             4 | 5 => Self::Route(!policy.has_route),
             6..=8 => {
-                let rules =
-                    ["alice-wiki", "alice-*"].map(|pattern| (pattern, Rule::draw(rng, clients)));
+                let rules = ["alice-wiki", "alice-*"].map(|pattern| {
+                    // Most rules have the level's default for `inherit`.
+                    let rule = Rule::draw(rng, clients);
+                    (pattern, Rule { inherits: rule.inherits != policy.is_level_three, ..rule })
+                });
                 Self::File(rules.into_iter().filter(|_| rng.chance(1, 3)).collect())
             }
             9..=12 => {
@@ -131,6 +134,43 @@ impl Change {
     /// Returns whether the server must refuse the change, because a name would get a second owner.
     pub const fn is_forbidden(&self) -> bool {
         matches!(self, Self::SilentTakeover | Self::SecondHolder)
+    }
+
+    /// Returns whether the change states wider access for a visit of `site`. `before` serves only
+    /// to find the object that the change replaces.
+    pub fn grants(&self, before: &Policy, site: Site, visit: &Visit) -> bool {
+        let matches = |pattern: &str| covers(pattern, site.endpoint());
+        let names_visitor = |rule: &Rule| {
+            rule.password.is_some() && rule.password == visit.password
+                || rule.allowed == Some(visit.client)
+        };
+        match self {
+            Self::Rule(pattern, Some(rule)) | Self::Exception(pattern, rule) => {
+                let old = before.managed_rules.get(pattern);
+                let was_denied = old.is_some_and(|old| old.denied == Some(visit.client));
+                matches(pattern) && (names_visitor(rule) || was_denied && rule.denied.is_some())
+            }
+            Self::File(rules) => {
+                let mut removed = before.file_rules.iter().filter(|old| !rules.contains(old));
+                let mut added = rules.iter().filter(|new| !before.file_rules.contains(new));
+                removed.any(|(pattern, _)| matches(pattern))
+                    || added
+                        .any(|(name, new)| matches(name) && (names_visitor(new) || !new.inherits))
+            }
+            Self::AgentRule(edited, _) => *edited == site,
+            Self::SuspendBob(is_suspended) => !is_suspended && site == Site::Blog,
+            Self::Domain(_) => visit.host == HostName::Domain && before.domain.is_none(),
+            Self::Wildcard(_) => visit.host == HostName::Wildcard && !before.has_wildcard,
+            Self::CreateTenant(_)
+            | Self::SilentTakeover
+            | Self::SecondHolder
+            | Self::DeleteTenant(_)
+            | Self::Invite(_)
+            | Self::OpenPort(_)
+            | Self::Rule(_, None)
+            | Self::PublishLoad
+            | Self::Route(_) => false,
+        }
     }
 
     /// Applies the change to a policy.

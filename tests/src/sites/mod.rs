@@ -10,7 +10,7 @@ mod visit;
 
 pub use agents::{Listener, SiteAgent};
 pub use change::Change;
-pub use policy::{Decision, Policy, PolicyVersion};
+pub use policy::{Decision, Policy, PolicyVersion, covers};
 pub use rule::Rule;
 pub use visit::{HostName, Visit, VisitKind};
 
@@ -62,6 +62,11 @@ impl Site {
     /// Returns whether the site's agents are the operator's, which have signed tokens.
     pub const fn belongs_to_operator(self) -> bool {
         matches!(self, Self::Preview | Self::Status)
+    }
+
+    /// Returns whether the site's agents declare it public at security level 3.
+    pub const fn is_declared(self) -> bool {
+        matches!(self, Self::Wiki | Self::Notes | Self::Preview | Self::Status)
     }
 
     /// Returns whether the endpoint carries HTTP.

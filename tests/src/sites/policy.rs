@@ -2,10 +2,12 @@
 
 use super::rule::NOBODY;
 use super::{HostName, Rule, Site, Tenant, Visit, VisitKind};
+use crate::case::Shape;
 use crate::init::DIRECTORY;
 use crate::login;
 use pico_core::Instant;
 use pico_core::endpoints::Rules;
+use pico_core::node::SecurityLevel;
 use pico_io::config::in_memory;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct Policy {
     pub(super) is_level_two: bool,
+    pub(super) is_level_three: bool,
     pub(super) tenants: BTreeSet<Tenant>,
     /// The tenants whose agents have a valid credential.
     pub(super) invited: BTreeSet<Tenant>,
@@ -42,12 +45,14 @@ pub struct PolicyVersion {
     pub enforced: Option<Instant>,
     /// The index of the first node that has confirmed a change of a rule, and when it did.
     pub confirmation: Option<(usize, Instant)>,
+    /// The endpoints and patterns whose wider access the author of the change has accepted.
+    pub accepted: Vec<String>,
 }
 
 impl PolicyVersion {
     /// Creates a version that nobody has to enforce yet.
     pub const fn new(policy: Policy, requested: Instant) -> Self {
-        Self { policy, requested, enforced: None, confirmation: None }
+        Self { policy, requested, enforced: None, confirmation: None, accepted: Vec::new() }
     }
 
     /// Returns whether the policy had to hold at a time for the clients of a node.
@@ -79,7 +84,12 @@ pub enum Decision {
     RestrictedByAgent,
     /// The visit lacks the token of the site's owner.
     Private,
+    /// The visit has passed no check, and nobody has declared the site public.
+    Undeclared,
 }
+
+/// A rule and its pattern.
+type NamedRule = (&'static str, Rule);
 
 /// The credentials that a visit needs.
 struct Credentials {
@@ -87,6 +97,8 @@ struct Credentials {
     /// Whether the visit needs the token of the site's owner.
     token: bool,
     agent_password: Option<&'static str>,
+    /// Whether only the agent can grant the visit.
+    declaration: bool,
 }
 
 impl Decision {
@@ -98,8 +110,12 @@ impl Decision {
 
 impl Policy {
     /// Returns the policy of a new server.
-    pub fn new(is_level_two: bool) -> Self {
-        Self { is_level_two, ..Self::default() }
+    pub fn new(shape: &Shape) -> Self {
+        Self {
+            is_level_two: shape.is_level_two(),
+            is_level_three: shape.is_level_three(),
+            ..Self::default()
+        }
     }
 
     /// Returns the site that a host name leads to.
@@ -136,13 +152,16 @@ impl Policy {
         if required.password == Some(NOBODY) {
             return Decision::Closed;
         }
-        if !self.server_rules(site).iter().all(|rule| rule.allows(visit))
+        if !self.server_rules(site).iter().all(|(_, rule)| rule.allows(visit))
             || !accepts(required.password, visit.password)
         {
             return Decision::Restricted;
         }
         if required.token && visit.token != Some(Tenant::Alice) {
             return Decision::Private;
+        }
+        if required.declaration && required.agent_password.is_none() && !site.is_declared() {
+            return Decision::Undeclared;
         }
         if !self.agent_rules.get(&site).is_none_or(|rule| rule.allows(visit))
             || !accepts(required.agent_password, visit.agent_password)
@@ -162,23 +181,30 @@ impl Policy {
         let new = self.credentials(site, visit);
         let old = earlier.credentials(site, visit);
         new.token && !old.token
+            || new.declaration && !old.declaration
             || new.password.is_some() && old.password.is_none()
             || new.agent_password.is_some() && old.agent_password.is_none()
     }
 
     fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
-        let password = self.server_rules(site).iter().find_map(|rule| rule.password);
+        let rules = self.server_rules(site);
+        let skips_patterns = self.is_level_three && !site.is_http();
+        let mut applicable =
+            rules.iter().filter(|(name, _)| !(skips_patterns && name.ends_with('*')));
+        let password = applicable.find_map(|(_, rule)| rule.password);
+        let is_checked = password.is_some() || rules.iter().any(|(_, rule)| rule.allowed.is_some());
         let is_closed_by_default =
             self.is_level_two && visit.kind == VisitKind::Connect && password.is_none();
         Credentials {
             password,
             token: site == Site::Database || is_closed_by_default,
             agent_password: self.agent_rules.get(&site).and_then(|rule| rule.password),
+            declaration: self.is_level_three && site.is_http() && !is_checked,
         }
     }
 
     /// Returns the rules of the server that apply to a site, in the order of their precedence.
-    fn server_rules(&self, site: Site) -> Vec<Rule> {
+    fn server_rules(&self, site: Site) -> Vec<NamedRule> {
         // In reverse order, the rule for an endpoint comes before the rule for a pattern.
         let managed = self.managed_rules.iter().rev().map(|(pattern, rule)| (*pattern, *rule));
         let is_overridden = self.has_final_file_rule(site.endpoint());
@@ -210,6 +236,12 @@ impl Policy {
         for (index, (pattern, rule)) in self.file_rules.iter().enumerate() {
             let mut keys = rule.keys();
             keys["endpoint"] = json!(pattern);
+            // At level 3, the file states only the exceptions.
+            if self.is_level_three
+                && keys.as_object_mut().and_then(|it| it.remove("inherit")).is_none()
+            {
+                keys["inherit"] = json!(false);
+            }
             if let Some(password) = rule.password {
                 let path = format!("{DIRECTORY}/{index}.users");
                 keys["users-file"] = json!(path);
@@ -228,24 +260,25 @@ impl Policy {
         }
         let path = format!("{DIRECTORY}/endpoints.yaml");
         files.push((path.clone().into(), Value::Array(rules).to_string()));
-        in_memory::rules(&path, pico_core::node::SecurityLevel::Two, files)
-            .expect("the generated file is valid")
+        let level = if self.is_level_three { SecurityLevel::Three } else { SecurityLevel::Two };
+        in_memory::rules(&path, level, files).expect("the generated file is valid")
     }
 }
 
 /// Returns a site's rules up to the first final one, and the denylists of later rules that inherit.
-fn up_to_final_rule(site: Site, all: impl Iterator<Item = (&'static str, Rule)>) -> Vec<Rule> {
-    let mut rules: Vec<Rule> = Vec::new();
-    for (_, rule) in all.filter(|(pattern, _)| covers(pattern, site.endpoint())) {
-        if !rules.iter().any(Rule::is_final) {
-            rules.push(rule);
+fn up_to_final_rule(site: Site, all: impl Iterator<Item = NamedRule>) -> Vec<NamedRule> {
+    let mut rules: Vec<NamedRule> = Vec::new();
+    for (pattern, rule) in all.filter(|(pattern, _)| covers(pattern, site.endpoint())) {
+        if !rules.iter().any(|(_, earlier)| earlier.is_final()) {
+            rules.push((pattern, rule));
         } else if !rule.is_final() {
-            rules.push(Rule { denied: rule.denied, ..Rule::default() });
+            rules.push((pattern, Rule { denied: rule.denied, ..Rule::default() }));
         }
     }
     rules
 }
 
-fn covers(pattern: &str, name: &str) -> bool {
+/// Returns whether a pattern matches an endpoint ID.
+pub fn covers(pattern: &str, name: &str) -> bool {
     name.starts_with(pattern.trim_end_matches('*'))
 }

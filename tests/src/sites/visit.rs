@@ -133,6 +133,16 @@ impl Visit {
         }
     }
 
+    /// Returns whether this visit makes the same request as `other`, with all of its credentials.
+    pub fn presents_at_least(&self, other: &Self) -> bool {
+        let request = |it: &Self| (it.client, it.host, it.kind.is_http(), it.method, it.path);
+        request(self) == request(other)
+            && (other.kind.is_http() || self.kind == other.kind)
+            && other.password.is_none_or(|_| self.password == other.password)
+            && other.agent_password.is_none_or(|_| self.agent_password == other.agent_password)
+            && other.token.is_none_or(|_| self.token == other.token)
+    }
+
     /// Returns the head of the HTTP or CONNECT request. `token` is that of the visit's tenant.
     pub fn request_head(&self, token: Option<&str>) -> String {
         let host = self.host.name();
