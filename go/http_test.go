@@ -50,6 +50,22 @@ func randomText(size int) string {
 	return string(data)
 }
 
+func TestOnlyAPublicListenerServesAtSecurityLevel3(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "--security-level=3")
+	c := newClient(t, Config{Server: n.url})
+	closed := listen(t, c)
+	serve(closed, echo)
+	n.open(t, "GET /", "\r\n").response(403)
+	closed.Close()
+
+	n = startNode(t, "--security-level=3")
+	public, err := newClient(t, Config{Server: n.url}).ListenPublic(testContext(t), "shop")
+	check(t, err)
+	serve(public, echo)
+	n.open(t, "GET /", "\r\n").response(200)
+}
+
 func TestRemoteAddrIsTheClient(t *testing.T) {
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.RemoteAddr, r.Header.Get("X-Pico-Client"))
