@@ -84,7 +84,7 @@ pub enum Decision {
     RestrictedByAgent,
     /// The visit lacks the token of the site's owner.
     Private,
-    /// The visit has passed no check, and nobody has declared the site public.
+    /// The visit has passed no check, and the site is not declared public.
     Undeclared,
 }
 

@@ -242,7 +242,7 @@ impl Deployment {
     }
 }
 
-// Each of these steps returns whether it has done anything.
+// Each method returns whether it has made progress, so that `settle` knows when to stop.
 impl Process {
     fn connect(&mut self, node: &mut Rig, is_cut_off: bool) -> bool {
         let Some((conn, to)) = self.rig.dials.pop_front() else { return false };

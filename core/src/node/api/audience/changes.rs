@@ -68,7 +68,7 @@ impl Comparison<'_> {
             endpoints
                 .extend(tenants.iter().flat_map(|name| history.served_endpoints(name)).cloned());
         }
-        // An endpoint without a rule or an agent is of no interest.
+        // Report only the endpoints that have a rule, or have had an agent.
         let has_rule = |id: &EndpointId| new.rules.get(id.as_str()).or(old.rules.get(id.as_str()));
         endpoints.retain(|id| has_rule(id).is_some() || self.after.is_known(id));
         let mut addresses = self.addresses_of(&endpoints);
@@ -181,7 +181,7 @@ impl Comparison<'_> {
             .trim_end_matches('*')
             .parse()
             .map_or_else(|_| self.visible.is_all(), |id| self.visible.includes(&id));
-        // A deleted tenant's agents lose their tunnels, unless their tokens are somebody else's.
+        // A deleted tenant's agents lose their tunnels, unless another user owns their tokens.
         if self.before.registry.tenant(tenant).is_some()
             && registry.is_plain(tenant)
             && destination.agents == Agents::Declared(Declaration::Public)
