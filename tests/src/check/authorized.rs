@@ -1,9 +1,8 @@
 //! Invariant 17: only clients and agents with valid tokens are served.
 
 use super::{Cursor, Excuse, Violation, disruptions, gossipers};
-use crate::actors::{Client, Outcome, Record};
+use crate::actors::{Outcome, Record};
 use crate::case::{Kind, Member, Role};
-use crate::explain::describe;
 use crate::run::Run;
 use core::time::Duration;
 use http::Method;
@@ -28,26 +27,22 @@ impl Checker {
         for (machine, service) in super::services(run) {
             for arrival in self.arrivals.of(machine, service.arrivals()) {
                 if run.work.plan(arrival.id).is(Kind::Unauthorized) {
-                    let violation =
-                        Violation::new(run, "reached a service without a valid token".to_owned());
-                    return Err(violation.of_request(arrival.id).at(arrival.began).by(machine));
+                    let violation = Violation::of_arrival(run, machine, arrival);
+                    return Err(violation.because("had no valid token"));
                 }
             }
         }
-        for instance in run.instances.of(Role::Client) {
-            let machine = instance.machines[0];
-            for record in self.records.of(machine, run.world.host::<Client>(machine).records()) {
-                let plan = run.work.plan(record.id);
+        for (machine, client) in super::clients(run) {
+            for record in self.records.of(machine, client.records()) {
                 run.verdicts.judge();
-                let wrong = if plan.is(Kind::Unauthorized) {
+                let wrong = if run.work.plan(record.id).is(Kind::Unauthorized) {
                     matches!(record.outcome, Outcome::Complete { .. })
                 } else {
                     is_refused(record)
                         && disruptions::wrong_date(run, record.began, record.ended).is_none()
                 };
                 if wrong {
-                    let violation = Violation::new(run, describe::verdict(record, &plan));
-                    return Err(violation.of_request(record.id).at(record.ended).by(machine));
+                    return Err(Violation::of_record(run, machine, record));
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Invariant 43: a silent agent or link stops getting calls while a healthy route exists.
 
-use super::disruptions::earlier;
+use super::disruptions::{earlier, period_of, select};
 use super::routes::{Destination, UNDISTURBED};
 use super::{Cursor, Excuse, Violation, connections};
 use crate::case::{Case, Chance, Fault, Member, Role, Traffic};
@@ -109,15 +109,12 @@ impl Silence {
             && !shape.init
             && !shape.balancer
             && !shape.gossip_only;
-        let select = |who: &str| -> Vec<Member> {
-            shape.hosts().into_iter().filter(|host| shape.selects(who, *host)).collect()
-        };
         let (hosts, others) = if let Fault::Cut { from, to, only, flaps: None, .. } = fault
             && *only != Traffic::Datagrams
         {
-            (select(from), select(to))
+            (select(case, from), select(case, to))
         } else if let Fault::Pause { who, .. } | Fault::PowerLoss { who, .. } = fault {
-            (select(who), shape.hosts())
+            (select(case, who), shape.hosts())
         } else {
             return None;
         };
@@ -132,9 +129,7 @@ impl Silence {
         } else {
             host.role == Role::Agent && (are_nodes || !is_cut)
         };
-        let start = Instant::ZERO + fault.at()?.0;
-        let lasts = fault.lasts().or(fault.back()).unwrap_or(case.heal).0;
-        let period = start..(start + lasts).min(Instant::ZERO + case.heal.0);
+        let period = period_of(case, fault);
         (is_calm && applies).then_some(Self { period, host, others })
     }
 
@@ -153,8 +148,7 @@ fn requests(run: &Run) -> Vec<Call> {
     let mut calls = Vec::new();
     for request in Cursor::default().requests(run) {
         let record = request.record;
-        let is_plain = request.plan.kinds.is_empty() && record.behind.is_none();
-        if is_plain
+        if run.is_plain(record)
             && record.tried.is_empty()
             && !run.has_access_changed(&run.visit(record), record.ended)
         {

@@ -3,42 +3,31 @@
 use super::requests::FinishedRequest;
 use super::{Cursor, Excuse, KnownFailure, Violation};
 use crate::actors::Outcome;
-use crate::case::Role;
 use crate::run::Run;
 
 /// Checks the data that each process offers to its sockets, and the outcome of paused downloads.
-#[derive(Debug, Default)]
-pub(super) struct Checker {
-    new: Cursor,
-}
-
-impl Checker {
-    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let limit = run.case.shape.memory_limit;
-        if limit == 0 {
-            return Ok(());
-        }
-        for instance in run.instances.alive() {
-            if !matches!(instance.member.role, Role::Node | Role::Agent) {
-                continue;
-            }
-            let machines = instance.machines.iter();
-            let buffered: usize = machines.flat_map(|id| run.world.outbox_sizes(*id)).sum();
-            // The bound proves little while a process is far from it.
-            if buffered > limit / 8 && run.verdicts.is_violation(buffered > limit / 4 * 3, None) {
-                let detail = format!("{buffered} bytes are buffered under a limit of {limit}");
-                return Err(Violation::new(run, detail).by(instance.machines[0]));
-            }
-        }
-        for request in self.new.requests(run) {
-            if run.case.load.has_paused_downloads(request.plan.endpoint)
-                && run.verdicts.is_violation(request.has_failed(run), request.excuse(run))
-            {
-                return Err(request.violation(run));
-            }
-        }
-        Ok(())
+pub(super) fn check(new: &mut Cursor, run: &Run) -> Result<(), Violation> {
+    let limit = run.case.shape.memory_limit;
+    if limit == 0 {
+        return Ok(());
     }
+    for instance in super::bounded::pico_processes(run) {
+        let machines = instance.machines.iter();
+        let buffered: usize = machines.flat_map(|id| run.world.outbox_sizes(*id)).sum();
+        // The bound proves little while a process is far from it.
+        if buffered > limit / 8 && run.verdicts.is_violation(buffered > limit / 4 * 3, None) {
+            let detail = format!("{buffered} bytes are buffered under a limit of {limit}");
+            return Err(Violation::new(run, detail).by(instance.machines[0]));
+        }
+    }
+    for request in new.requests(run) {
+        if run.case.load.has_paused_downloads(request.plan.endpoint)
+            && run.verdicts.is_violation(request.has_failed(run), request.excuse(run))
+        {
+            return Err(request.violation(run));
+        }
+    }
+    Ok(())
 }
 
 /// Returns why a request may fail because of the memory that paused downloads hold.

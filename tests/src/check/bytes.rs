@@ -1,9 +1,7 @@
 //! Invariant 9: the bytes received equal the bytes sent.
 
 use super::{Cursor, Violation};
-use crate::actors::{Client, Outcome, Record, Stray};
-use crate::case::Role;
-use crate::explain::describe;
+use crate::actors::{Outcome, Record, Stray};
 use crate::run::Run;
 
 /// Checks the records of clients and services for corrupted data and leaked headers.
@@ -19,17 +17,11 @@ pub(super) struct Checker {
 
 impl Checker {
     pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        for instance in run.instances.of(Role::Client) {
-            let machine = instance.machines[0];
-            let client = run.world.host::<Client>(machine);
+        for (machine, client) in super::clients(run) {
             for record in self.records.of(machine, client.records()) {
                 run.verdicts.judge();
                 if !record.leaked.is_empty() || matches!(record.outcome, Outcome::Wrong(_)) {
-                    let plan = run.work.plan(record.id);
-                    let violation = Violation::new(run, describe::verdict(record, &plan));
-                    let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
-                    let violation = violation.of_request(record.id);
-                    return Err(violation.at(record.ended).by(machine));
+                    return Err(Violation::of_record(run, machine, record));
                 }
             }
             // A client may receive unexpected bytes in two cases:
@@ -65,12 +57,7 @@ impl Checker {
             let service = run.world.host::<crate::actors::Service>(machine);
             let arrival = &service.arrivals()[at];
             if arrival.wrong.is_some() || !arrival.leaked.is_empty() {
-                let plan = run.work.plan(arrival.id);
-                let arrived = describe::arrived(&service.served().to_string(), arrival);
-                let detail = format!("{arrived}; {}", describe::plan_summary(&plan));
-                let violation = Violation::new(run, detail).of_request(arrival.id);
-                let violation = violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
-                return Err(violation.by(machine));
+                return Err(Violation::of_arrival(run, machine, arrival).at(run.world.now()));
             }
             if arrival.ended.is_none() {
                 self.open.push((machine, at));

@@ -24,21 +24,21 @@ pub fn checkers() -> Vec<Checker> {
             18,
             "fair",
             "an endpoint within its limits is served whatever another endpoint does",
-            with_state(fair::Checker::check),
+            with_state(fair::check),
         ),
         Checker::new(
             45,
             "budgeted",
             "a process buffers at most three quarters of its memory limit, and a paused download \
              continues unless the initial windows do not fit",
-            with_state(budgeted::Checker::check),
+            with_state(budgeted::check),
         ),
         Checker::new(
             10,
             "bounded",
             "buffers stay within their windows, and a stalled stream never blocks another stream \
              for a second",
-            with_state(bounded::Checker::check),
+            with_state(bounded::check),
         ),
         // These come before invariant 6, because they name the cause of a failed request.
         Checker::new(
@@ -169,7 +169,7 @@ pub fn checkers() -> Vec<Checker> {
             4,
             "isolated",
             "forged packets, replayed packets and packets from another cluster have no effect",
-            with_state(isolated::Checker::check),
+            with_state(isolated::check),
         ),
         Checker::new(
             5,
@@ -283,7 +283,7 @@ pub fn checkers() -> Vec<Checker> {
             "logged-in",
             "any node continues a login, and a session admits exactly its user at its site until \
              it expires",
-            with_state(logged_in::Checker::check),
+            with_state(logged_in::check),
         ),
         Checker::new(
             36,
@@ -327,7 +327,7 @@ pub fn checkers() -> Vec<Checker> {
             "evicted",
             "UDP flows are evicted only at a limit, unanswered ones first and then the longest \
              idle of the largest tenant, and active sessions stay",
-            with_state(evicted::Checker::check),
+            with_state(evicted::check),
         ),
         Checker::new(
             42,

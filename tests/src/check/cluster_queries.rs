@@ -186,11 +186,11 @@ fn expect<T: PartialEq + core::fmt::Debug>(what: &str, found: &T, truth: &T) -> 
     if found == truth { Ok(()) } else { Err(format!("has {what} {found:?} instead of {truth:?}")) }
 }
 
-fn list(json: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn list(json: &Value) -> impl Iterator<Item = &Value> {
     json.as_array().into_iter().flatten()
 }
 
-fn text(json: &Value) -> &str {
+pub(super) fn text(json: &Value) -> &str {
     json.as_str().unwrap_or_default()
 }
 

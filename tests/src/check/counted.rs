@@ -1,7 +1,7 @@
 //! Invariant 22: the traffic statistics match what the clients saw.
 
 use super::{Excuse, Violation};
-use crate::actors::{Client, Outcome};
+use crate::actors::Outcome;
 use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
 use std::collections::BTreeMap;
@@ -60,8 +60,7 @@ fn counted(run: &Run) -> BTreeMap<String, Sums> {
 /// Returns for each endpoint the number of requests sent, and those known to have been routed.
 fn seen(run: &Run) -> BTreeMap<&str, (u64, Sums)> {
     let mut all = BTreeMap::<&str, (u64, Sums)>::new();
-    let clients = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
-    for record in clients.flat_map(|machine| run.world.host::<Client>(*machine).records()) {
+    for record in super::clients(run).flat_map(|(_, client)| client.records()) {
         let (sent, sums) = all.entry(run.work.endpoint(&run.work.plan(record.id))).or_default();
         *sent += u64::from(record.outcome != Outcome::Unreachable);
         if let Outcome::Complete { .. } = record.outcome {

@@ -1,7 +1,7 @@
 //! Invariant 47: a lasting fault that fails requests appears in the list of problems, with the right
 //! node or endpoint.
 
-use super::disruptions::earlier;
+use super::disruptions::{earlier, period_of, select};
 use super::problems::{Entry, ProblemList};
 use super::requests::FinishedRequest;
 use super::routes::{Destination, UNDISTURBED};
@@ -165,11 +165,8 @@ impl Incident {
     /// Returns the fault of a case that has only one, if it has a clear culprit.
     fn of(case: &Case) -> Option<Self> {
         let [fault] = &case.faults[..] else { return None };
-        let select = |who: &str| -> Vec<Member> {
-            case.shape.hosts().into_iter().filter(|host| case.shape.selects(who, *host)).collect()
-        };
         let culprit = if let Fault::Cut { from, to, only, flaps: None, .. } = fault {
-            match (&select(from)[..], &select(to)[..], only) {
+            match (&select(case, from)[..], &select(case, to)[..], only) {
                 ([one], [other], Traffic::Streams) if [one.role, other.role] == [Role::Node; 2] => {
                     Culprit::Link(*one, *other)
                 }
@@ -183,7 +180,7 @@ impl Incident {
         | Fault::Pause { who, .. }
         | Fault::Sick { who, .. } = fault
         {
-            let [host] = select(who)[..] else { return None };
+            let [host] = select(case, who)[..] else { return None };
             match host.role {
                 Role::Node => Culprit::Node(host),
                 Role::Agent => Culprit::Agent,
@@ -193,11 +190,8 @@ impl Incident {
         } else {
             return None;
         };
-        let start = Instant::ZERO + fault.at()?.0;
-        let lasts = fault.lasts().or(fault.back()).unwrap_or(case.heal).0;
-        let period = start..(start + lasts).min(Instant::ZERO + case.heal.0);
         let is_calm = case.link.loss == Chance::NEVER && !case.shape.init;
-        is_calm.then_some(Self { period, culprit })
+        is_calm.then_some(Self { period: period_of(case, fault), culprit })
     }
 }
 

@@ -171,19 +171,15 @@ fn add_lifecycle(run: &Run, instance: &Instance, all: &mut Vec<Disruption>) {
 /// Returns the disruptions whose times the case determines.
 fn scheduled(run: &Run) -> Vec<Disruption> {
     let case = &run.case;
-    let select = |who: &str| -> Rc<[Member]> {
-        case.shape.hosts().into_iter().filter(|host| case.shape.selects(who, *host)).collect()
-    };
     let mut all = Vec::new();
     if case.link.loss > LIGHT_LOSS {
-        let scope = Scope::Links(select("all"), select("all"));
+        let scope = Scope::Links(select(case, "all").into(), select(case, "all").into());
         let period = Instant::ZERO..Instant::ZERO + case.heal.0;
         all.push(Disruption::new(scope, Effect::Breaks, Excuse::Network, period));
     }
     for fault in &case.faults {
         let Some((effect, excuse)) = classify(case, fault) else { continue };
-        let from = Instant::ZERO + fault.at().unwrap_or_default().0;
-        let mut until = end_of(case, from, fault.lasts().or(fault.back()).unwrap_or(case.heal).0);
+        let Range { start: from, end: mut until } = period_of(case, fault);
         if excuse == Excuse::InvalidToken {
             until = until + run.reinstatement_delay() + TRANSIT;
         } else if excuse == Excuse::WrongDate {
@@ -192,14 +188,14 @@ fn scheduled(run: &Run) -> Vec<Disruption> {
         if let Fault::Cut { from: ones, to: others, .. }
         | Fault::Weather { from: ones, to: others, .. } = fault
         {
-            let scope = Scope::Links(select(ones), select(others));
+            let scope = Scope::Links(select(case, ones).into(), select(case, others).into());
             all.push(Disruption::new(scope, effect, excuse, from..until));
             continue;
         }
-        for host in select(&fault.names().join(",")).iter() {
+        for host in select(case, &fault.names().join(",")) {
             // A client resolves the name and verifies the certificate for each connection.
             let effect = if host.role == Role::Client { Effect::Breaks } else { effect };
-            all.push(Disruption::new(Scope::Host(*host), effect, excuse, from..until));
+            all.push(Disruption::new(Scope::Host(host), effect, excuse, from..until));
         }
     }
     all
@@ -254,6 +250,17 @@ fn classify(case: &Case, fault: &Fault) -> Option<(Effect, Excuse)> {
 /// Returns the time that is `by` earlier than `at`, or else the start of the run.
 pub(super) fn earlier(at: Instant, by: Duration) -> Instant {
     Instant::ZERO + at.since(Instant::ZERO + by)
+}
+
+/// Returns the hosts that a fault's selector matches.
+pub(super) fn select(case: &Case, who: &str) -> Vec<Member> {
+    case.shape.hosts().into_iter().filter(|host| case.shape.selects(who, *host)).collect()
+}
+
+/// Returns the scheduled time of a fault.
+pub(super) fn period_of(case: &Case, fault: &Fault) -> Range<Instant> {
+    let from = Instant::ZERO + fault.at().unwrap_or_default().0;
+    from..end_of(case, from, fault.lasts().or(fault.back()).unwrap_or(case.heal).0)
 }
 
 /// Returns the end of a fault. No fault lasts beyond `heal`.

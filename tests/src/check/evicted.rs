@@ -8,30 +8,23 @@ use core::time::Duration;
 use pico_core::Instant;
 
 /// Checks each eviction and refusal against the datagrams that the simulator has seen.
-#[derive(Debug, Default)]
-pub(super) struct Checker {
-    checked: usize,
-}
-
-impl Checker {
-    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let decisions = run.world.flow_decisions();
-        for (machine, decision) in &decisions[self.checked..] {
-            run.verdicts.judge();
-            if let Some(mistake) = find_mistake(decision) {
-                let ObservedFlow { client, port, .. } = decision.newcomer;
-                let detail = format!("for a datagram from {client} to {port}, the node {mistake}");
-                let violation = Violation::new(run, detail).by(*machine).at(decision.at);
-                return Err(violation.seen(format_args!("{decision:#?}")));
-            }
-            let evicted = decision.evicted.as_ref();
-            sometimes!(IdleFlowEvicted if evicted.is_some_and(|flow| flow.is_assured));
-            sometimes!(OtherTenantsFlowEvicted
-                if evicted.is_some_and(|flow| flow.tenant != decision.newcomer.tenant));
+pub(super) fn check(checked: &mut usize, run: &Run) -> Result<(), Violation> {
+    let decisions = run.world.flow_decisions();
+    for (machine, decision) in &decisions[*checked..] {
+        run.verdicts.judge();
+        if let Some(mistake) = find_mistake(decision) {
+            let ObservedFlow { client, port, .. } = decision.newcomer;
+            let detail = format!("for a datagram from {client} to {port}, the node {mistake}");
+            let violation = Violation::new(run, detail).by(*machine).at(decision.at);
+            return Err(violation.seen(format_args!("{decision:#?}")));
         }
-        self.checked = decisions.len();
-        Ok(())
+        let evicted = decision.evicted.as_ref();
+        sometimes!(IdleFlowEvicted if evicted.is_some_and(|flow| flow.is_assured));
+        sometimes!(OtherTenantsFlowEvicted
+            if evicted.is_some_and(|flow| flow.tenant != decision.newcomer.tenant));
     }
+    *checked = decisions.len();
+    Ok(())
 }
 
 fn find_mistake(decision: &FlowDecision) -> Option<&'static str> {

@@ -24,10 +24,7 @@ impl Checker {
         if !self.tombstones.gone.is_empty() {
             run.verdicts.judge();
         }
-        match checked {
-            Ok(()) => Ok(()),
-            Err(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
-        }
+        checked.map_err(|finding| Violation::of_finding(run, finding))
     }
 }
 

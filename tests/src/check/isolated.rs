@@ -9,33 +9,21 @@ use pico_core::id::InstanceId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks that membership lists contain only real members and that foreign packets change no state.
-#[derive(Debug, Default)]
-pub(super) struct Checker {
-    round_robin: RoundRobin,
-}
-
-impl Checker {
-    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let ours = gossipers::all(run);
-        let theirs = gossipers::foreign(run);
-        let some = self.round_robin.of(&ours, run.phase == Phase::Idle);
-        if run.intrusions() > 0 || !theirs.is_empty() {
-            run.verdicts.judge();
-        }
-        let owners = gossipers::owners(&ours);
-        let instance_ids: BTreeSet<InstanceId> = gossipers::owners(&theirs).into_keys().collect();
-        let found = some.iter().find_map(|one| check_members(one, &owners).err());
-        let found = found
-            .or_else(|| {
-                theirs.iter().find_map(|one| check_foreign_members(one, &instance_ids).err())
-            })
-            .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
-            .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
-        match found {
-            Some(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
-            None => Ok(()),
-        }
+pub(super) fn check(round_robin: &mut RoundRobin, run: &Run) -> Result<(), Violation> {
+    let ours = gossipers::all(run);
+    let theirs = gossipers::foreign(run);
+    let some = round_robin.of(&ours, run.phase == Phase::Idle);
+    if run.intrusions() > 0 || !theirs.is_empty() {
+        run.verdicts.judge();
     }
+    let owners = gossipers::owners(&ours);
+    let instance_ids: BTreeSet<InstanceId> = gossipers::owners(&theirs).into_keys().collect();
+    let found = some.iter().find_map(|one| check_members(one, &owners).err());
+    let found = found
+        .or_else(|| theirs.iter().find_map(|one| check_foreign_members(one, &instance_ids).err()))
+        .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
+        .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
+    found.map_or(Ok(()), |finding| Err(Violation::of_finding(run, finding)))
 }
 
 /// Checks that a node knows only members of its own cluster, with their correct IDs and addresses.
@@ -173,12 +161,12 @@ mod tests {
         let shape = Shape { nodes: 3, gossip_only: true, ..Shape::default() };
         let mut run = Run::new(Case { shape, ..Case::default() }, Trace::default());
         run.warm_up();
-        let mut checker = Checker::default();
-        assert_eq!(checker.check(&run), Ok(()));
+        let mut round_robin = RoundRobin::default();
+        assert_eq!(check(&mut round_robin, &run), Ok(()));
         run.world.inject(gossip_addr(98), gossip_addr(0), &stranger());
         run.world.run(run.world.now() + Duration::from_millis(100), |_| false);
-        let violation =
-            checker.check(&run).expect_err("a node knows a member that was never started");
+        let violation = check(&mut round_robin, &run)
+            .expect_err("a node knows a member that was never started");
         assert!(violation.detail.contains("stranger"), "{violation}");
     }
 }

@@ -12,33 +12,23 @@ use crate::sometimes;
 use core::time::Duration;
 
 /// Compares each response to a browser with the responses that are correct for its request.
-#[derive(Debug, Default)]
-pub(super) struct Checker {
-    checked: usize,
-}
-
-impl Checker {
-    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let loads = run.page_loads();
-        for load in &loads[core::mem::replace(&mut self.checked, loads.len())..] {
-            // Two clocks can err in opposite directions, and each counts whole seconds.
-            let error = 2 * (run.clock_error() + Duration::from_secs(1));
-            sometimes!(LoginServed if load.status == 200);
-            let admitted = if run.case.shape.init { 200 } else { 502 };
-            let has_failed = matches!(load.status, 408 | 502..=504)
-                && load.status != admitted
-                && !load.has_session;
-            if run.verdicts.is_violation(has_failed, excuse(run, load))
-                || !(has_failed || is_correct(load, error, admitted))
-            {
-                let detail = format!("{:?} got the status {}", load.step, load.status);
-                return Err(Violation::new(run, detail)
-                    .seen(format_args!("{load:?}"))
-                    .at(load.ended));
-            }
+pub(super) fn check(checked: &mut usize, run: &Run) -> Result<(), Violation> {
+    let loads = run.page_loads();
+    for load in &loads[core::mem::replace(checked, loads.len())..] {
+        // Two clocks can err in opposite directions, and each counts whole seconds.
+        let error = 2 * (run.clock_error() + Duration::from_secs(1));
+        sometimes!(LoginServed if load.status == 200);
+        let admitted = if run.case.shape.init { 200 } else { 502 };
+        let has_failed =
+            matches!(load.status, 408 | 502..=504) && load.status != admitted && !load.has_session;
+        if run.verdicts.is_violation(has_failed, excuse(run, load))
+            || !(has_failed || is_correct(load, error, admitted))
+        {
+            let detail = format!("{:?} got the status {}", load.step, load.status);
+            return Err(Violation::new(run, detail).seen(format_args!("{load:?}")).at(load.ended));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Returns why a request may get an error instead of a decision.

@@ -1,7 +1,7 @@
 //! Invariant 31: changes of managed objects have one order, last and spread, and usage adds up.
 
 use super::{Excuse, Violation, gossipers};
-use crate::actors::{Answer, Client, Outcome, Query};
+use crate::actors::{Answer, Outcome, Query};
 use crate::case::Role;
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
@@ -30,9 +30,7 @@ impl Checker {
     pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let last = run.vendor_queries().last();
         let is_active = last.is_some_and(|it| run.world.now() < it.began + Duration::from_secs(5));
-        for node in
-            run.instances.of(Role::Node).filter(|it| last.is_some() && it.is_alive() && !it.foreign)
-        {
+        for node in gossipers::running(run).into_iter().filter(|_| last.is_some()) {
             let Some(registry) = run.node(node).map(|it| &it.snapshot().registry) else { continue };
             let seen = self.nodes.entry(node.machines[0]).or_default();
             let is_due = is_active || seen.serial != registry.serial || run.phase == Phase::Idle;
@@ -183,8 +181,7 @@ fn check_races(run: &Run) -> Result<(), String> {
 /// Compares the usage that each node reported at rest with the clients' records.
 fn check_usage(run: &Run) -> Result<(), String> {
     let Some(creation) = confirmed(run).next() else { return Ok(()) };
-    let clients = run.instances.of(Role::Client).map(|instance| instance.machines[0]);
-    let records: Vec<_> = clients.flat_map(|it| run.world.host::<Client>(it).records()).collect();
+    let records: Vec<_> = super::clients(run).flat_map(|(_, client)| client.records()).collect();
     let is_whole = gossipers::is_one_cluster(run);
     let mut totals = BTreeSet::new();
     for report in confirmed(run).filter(|it| it.path.starts_with("/usage")) {

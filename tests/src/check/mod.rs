@@ -65,10 +65,12 @@ pub(crate) use disruptions::Disruption;
 pub use excuse::{Excuse, KnownFailure};
 pub use expected::EXPECTATION;
 pub(crate) use expected::unmet_expectation;
+use gossipers::Finding;
 pub use verdicts::{VerdictCounter, VerdictReport, Verdicts};
 
-use crate::actors::{Arrival, Service};
+use crate::actors::{Arrival, Client, Record, Service};
 use crate::case::Role;
+use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::Run;
 use core::fmt;
@@ -138,6 +140,34 @@ impl Violation {
         Self { invariant, at, machine: None, request: None, detail, dump: "".into() }
     }
 
+    /// Creates a violation from what a client has recorded about a request.
+    fn of_record(run: &Run, client: MachineId, record: &Record) -> Self {
+        let plan = run.work.plan(record.id);
+        let violation = Self::new(run, describe::verdict(record, &plan));
+        let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
+        violation.of_request(record.id).at(record.ended).by(client)
+    }
+
+    /// Creates a violation from what a service has recorded about a request.
+    fn of_arrival(run: &Run, service: MachineId, arrival: &Arrival) -> Self {
+        let plan = run.work.plan(arrival.id);
+        let name = run.world.host::<Service>(service).served().to_string();
+        let arrived = describe::arrived(&name, arrival);
+        let violation = Self::new(run, format!("{arrived}; {}", describe::plan_summary(&plan)));
+        let violation = violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
+        violation.of_request(arrival.id).at(arrival.began).by(service)
+    }
+
+    /// Creates a violation from a finding about a node's gossip state.
+    fn of_finding(run: &Run, finding: Finding) -> Self {
+        Self::new(run, finding.detail).by(finding.machine)
+    }
+
+    /// Starts the description with what is wrong.
+    fn because(self, what: &str) -> Self {
+        Self { detail: format!("{what} and {}", self.detail), ..self }
+    }
+
     /// Sets the time at which the violation occurred.
     fn at(self, at: Instant) -> Self {
         Self { at, ..self }
@@ -193,6 +223,12 @@ impl Cursor {
         let seen = self.0.insert(machine, all.len()).unwrap_or_default();
         all.get(seen..).unwrap_or_default()
     }
+}
+
+/// Returns every client process of the run.
+fn clients(run: &Run) -> impl Iterator<Item = (MachineId, &Client)> {
+    let machines = run.instances.of(Role::Client).map(|instance| instance.machines[0]);
+    machines.map(|machine| (machine, run.world.host::<Client>(machine)))
 }
 
 /// Returns every service process of the run, including those that have exited.

@@ -1,7 +1,6 @@
 //! Invariant 7: non-idempotent requests are delivered at most once.
 
 use super::{Cursor, Violation};
-use crate::explain::describe;
 use crate::run::Run;
 use std::collections::BTreeMap;
 
@@ -19,17 +18,10 @@ impl Checker {
                 run.verdicts.judge();
                 let count = self.arrived.entry(arrival.id).or_default();
                 *count += 1;
-                let (count, plan) = (*count, run.work.plan(arrival.id));
-                let most = if plan.is_idempotent() { TRIES_MAX } else { 1 };
-                if count > most {
-                    let detail = format!(
-                        "reached a service {count} times; {}",
-                        describe::plan_summary(&plan)
-                    );
-                    let violation = Violation::new(run, detail).of_request(arrival.id);
-                    let violation =
-                        violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
-                    return Err(violation.at(arrival.began).by(machine));
+                let most = if run.work.plan(arrival.id).is_idempotent() { TRIES_MAX } else { 1 };
+                if *count > most {
+                    let what = format!("reached a service {count} times");
+                    return Err(Violation::of_arrival(run, machine, arrival).because(&what));
                 }
             }
         }

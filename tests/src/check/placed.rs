@@ -1,9 +1,8 @@
 //! Invariant 8: requests are routed to the correct endpoint.
 
 use super::{Cursor, Violation};
-use crate::actors::{Client, Outcome};
+use crate::actors::{Outcome, Service};
 use crate::case::Role;
-use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
 use pico_core::node::Worker;
@@ -23,18 +22,12 @@ impl Checker {
         for instance in run.instances.of(Role::Service) {
             let machine = instance.machines[0];
             let endpoint = instance.member.at % run.case.shape.endpoints;
-            let service = run.world.host::<crate::actors::Service>(machine);
+            let service = run.world.host::<Service>(machine);
             for arrival in self.arrivals.of(machine, service.arrivals()) {
                 run.verdicts.judge();
                 self.saw.insert((arrival.id, machine));
-                let plan = run.work.plan(arrival.id);
-                if plan.endpoint != endpoint {
-                    let arrived = describe::arrived(&instance.name, arrival);
-                    let detail = format!("{arrived}; {}", describe::plan_summary(&plan));
-                    let violation = Violation::new(run, detail).of_request(arrival.id);
-                    let violation =
-                        violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
-                    return Err(violation.at(arrival.began).by(machine));
+                if run.work.plan(arrival.id).endpoint != endpoint {
+                    return Err(Violation::of_arrival(run, machine, arrival));
                 }
             }
         }
@@ -51,21 +44,15 @@ impl Checker {
                 }
             }
         }
-        for instance in run.instances.of(Role::Client) {
-            let machine = instance.machines[0];
-            for record in self.records.of(machine, run.world.host::<Client>(machine).records()) {
+        for (machine, client) in super::clients(run) {
+            for record in self.records.of(machine, client.records()) {
                 let Outcome::Complete { service } = &record.outcome else { continue };
                 let of_it = (record.id, MachineId(0))..=(record.id, MachineId(usize::MAX));
-                let named = |machine: MachineId| {
-                    run.world.host::<crate::actors::Service>(machine).served() == service
-                };
+                let named =
+                    |machine: MachineId| run.world.host::<Service>(machine).served() == service;
                 if !self.saw.range(of_it).any(|(_, machine)| named(*machine)) {
-                    let plan = run.work.plan(record.id);
-                    let verdict = describe::verdict(record, &plan);
-                    let detail = format!("never reached {service}, but {verdict}");
-                    let violation = Violation::new(run, detail).of_request(record.id);
-                    let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
-                    return Err(violation.at(record.ended).by(machine));
+                    let what = format!("never reached {service}");
+                    return Err(Violation::of_record(run, machine, record).because(&what));
                 }
             }
         }

@@ -1,8 +1,7 @@
 //! Invariant 34: a public port leads only to the tenant for whom the operator has reserved it.
 
-use super::Violation;
+use super::{Violation, gossipers};
 use crate::actors::{Answer, Query};
-use crate::case::Role;
 use crate::run::{Instance, Phase, Run};
 use http::Method;
 use pico_core::internal::management::owning_tenant;
@@ -17,8 +16,7 @@ pub(super) struct Checker {
 
 impl Checker {
     pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let nodes = run.instances.of(Role::Node).filter(|it| it.is_alive() && !it.foreign);
-        for node in nodes.filter(|_| run.case.shape.public_ports) {
+        for node in gossipers::running(run).into_iter().filter(|_| run.case.shape.public_ports) {
             self.check_node(run, node)
                 .map_err(|why| Violation::new(run, format!("{} {why}", node.name)))?;
         }

@@ -25,10 +25,7 @@ impl Checker {
         if all.len() > 1 {
             run.verdicts.judge();
         }
-        match self.logs.check(&all, &some) {
-            Ok(()) => Ok(()),
-            Err(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
-        }
+        self.logs.check(&all, &some).map_err(|finding| Violation::of_finding(run, finding))
     }
 }
 

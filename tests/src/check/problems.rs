@@ -1,8 +1,8 @@
 //! The lists of problems that the operator has received, for invariants 47 and 48.
 
+use super::cluster_queries::{list, text};
 use crate::actors::{Answer, PROBLEMS_PATH, Query};
 use crate::run::{Instance, Run};
-use serde_json::Value;
 
 /// A node's response to a query for the problems of the whole cluster.
 pub(super) struct ProblemList<'a> {
@@ -31,8 +31,8 @@ impl<'a> ProblemList<'a> {
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'a>> {
-        items(&self.query.body["problems"]).flat_map(|problem| {
-            items(&problem["affected"]).map(|affected| Entry {
+        list(&self.query.body["problems"]).flat_map(|problem| {
+            list(&problem["affected"]).map(|affected| Entry {
                 kind: text(&problem["kind"]),
                 resource: text(&affected["type"]),
                 name: text(&affected["name"]),
@@ -46,7 +46,7 @@ impl<'a> ProblemList<'a> {
 
     /// Returns whether the response says that it lacks a node's part.
     pub(super) fn lacks(&self, node: &Instance) -> bool {
-        items(&self.query.body["missing"]).any(|missing| missing["node"] == node.name)
+        list(&self.query.body["missing"]).any(|missing| missing["node"] == node.name)
     }
 
     /// Describes the list for a violation.
@@ -55,12 +55,4 @@ impl<'a> ProblemList<'a> {
             self.entries().map(|entry| format!("{} {}", entry.kind, entry.name)).collect();
         format!("the list of {} ([{}])", self.node.name, entries.join(", "))
     }
-}
-
-fn items(json: &Value) -> impl Iterator<Item = &Value> {
-    json.as_array().into_iter().flatten()
-}
-
-fn text(json: &Value) -> &str {
-    json.as_str().unwrap_or_default()
 }

@@ -29,10 +29,7 @@ impl Checker {
         let some = self.round_robin.of(&all, run.phase == Phase::Idle);
         let found = some.iter().find_map(|one| check_sizes(one).err());
         let found = found.or_else(|| self.suspicious(run, &all));
-        match found {
-            Some(Finding { machine, detail }) => Err(Violation::new(run, detail).by(machine)),
-            None => Ok(()),
-        }
+        found.map_or(Ok(()), |finding| Err(Violation::of_finding(run, finding)))
     }
 
     /// Finds a node that raised or refuted a suspicion although no fault is active.

@@ -29,8 +29,7 @@ impl Checker {
                 if query.ended.is_none() {
                     self.open.push(at);
                 } else if let Err(detail) = check_query(run, machine, query) {
-                    let violation = Violation::new(run, detail);
-                    let violation = violation.seen(format_args!("{query:?}"));
+                    let violation = Violation::new(run, detail).seen(format_args!("{query:?}"));
                     let ended = query.ended.unwrap_or(query.began);
                     return Err(violation.at(ended).by(machine));
                 }
@@ -65,7 +64,7 @@ fn is_permitted(run: &Run, machine: MachineId, query: &Query) -> bool {
     // A node that dies cannot respond, and a paused node responds late.
     let asked = Member { role: Role::Node, at: query.to };
     let mut instances = run.instances.of(Role::Node).filter(|instance| instance.member == asked);
-    let gone = !instances.any(|instance| throughout(instance, query.began, ended));
+    let gone = !instances.any(|node| node.started <= query.began && node.serves_until(ended));
     let excused = hit || gone || was_frozen(run, asked, query.began, ended);
     run.verdicts.judge_unless(Excuse::Converging.when(!calm));
     match &query.answer {
@@ -155,14 +154,6 @@ fn calm(run: &Run, at: Instant) -> bool {
     let is_joining =
         |node: &Instance| (node.started..node.started + run.startup_time(Role::Node)).contains(&at);
     at >= healed && run.phase < Phase::Stopping && !run.instances.of(Role::Node).any(is_joining)
-}
-
-/// Returns whether a process ran for the whole period between the times `from` and `to` without
-/// starting to shut down.
-fn throughout(instance: &Instance, from: Instant, to: Instant) -> bool {
-    instance.started <= from
-        && instance.ended.is_none_or(|ended| ended > to)
-        && instance.stop_requested.is_none_or(|stop| stop > to)
 }
 
 /// Returns whether a node was paused or slow in a period.

@@ -1,9 +1,8 @@
 //! Invariant 3: every node's view of the cluster converges after the faults end.
 
-use super::gossipers::{self, Gossiper, RoundRobin};
+use super::gossipers::{self, Finding, Gossiper, RoundRobin};
 use super::{Excuse, Violation};
 use crate::case::Case;
-use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
 use core::time::Duration;
 use pico_core::Instant;
@@ -23,9 +22,6 @@ pub(super) struct Checker {
     written: Instant,
 }
 
-/// The node whose view is wrong, and a description of the difference.
-type Wrong = (MachineId, String);
-
 impl Checker {
     pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let Some(since) = gossipers::stable_since(run) else { return Ok(()) };
@@ -44,20 +40,15 @@ impl Checker {
         let propagated = now >= self.written + SPREAD + transfer_time(&run.case, longest);
         let wrong = some.iter().find_map(|one| {
             let instance_ids = gossipers::reachable_members(run, one, &all);
-            let logs = || if propagated { logs(one, &all, &instance_ids) } else { None };
-            let known = members(one, &instance_ids).or_else(logs);
-            known.or_else(|| {
-                if propagated {
-                    routes(run, one).or_else(|| records(run, one, &all, &instance_ids))
-                } else {
-                    None
-                }
-            })
+            let wrong = members(one, &instance_ids);
+            if wrong.is_some() || !propagated {
+                return wrong;
+            }
+            logs(one, &all, &instance_ids)
+                .or_else(|| routes(run, one))
+                .or_else(|| records(run, one, &all, &instance_ids))
         });
-        match wrong {
-            Some((machine, detail)) => Err(Violation::new(run, detail).by(machine)),
-            None => Ok(()),
-        }
+        wrong.map_or(Ok(()), |finding| Err(Violation::of_finding(run, finding)))
     }
 }
 
@@ -67,7 +58,7 @@ fn head(one: &Gossiper<'_>) -> (InstanceId, u64) {
 }
 
 /// Checks that the members that a node considers live are exactly the live nodes.
-fn members(one: &Gossiper<'_>, instance_ids: &BTreeSet<InstanceId>) -> Option<Wrong> {
+fn members(one: &Gossiper<'_>, instance_ids: &BTreeSet<InstanceId>) -> Option<Finding> {
     let me = one.gossip.me();
     let live = one.gossip.members().filter(|member| member.state.is_live());
     let mut held: BTreeSet<InstanceId> = live.map(|member| member.boot).collect();
@@ -75,7 +66,7 @@ fn members(one: &Gossiper<'_>, instance_ids: &BTreeSet<InstanceId>) -> Option<Wr
     let missing = instance_ids.difference(&held).count();
     let ghosts = held.difference(instance_ids).count();
     let detail = || format!("{} is missing {missing} live members and lists {ghosts} extra", me.id);
-    (held != *instance_ids).then(|| (one.machine, detail()))
+    (held != *instance_ids).then(|| Finding { machine: one.machine, detail: detail() })
 }
 
 /// Checks that a node has completely replicated the endpoint logs of the other nodes.
@@ -83,19 +74,19 @@ fn logs(
     one: &Gossiper<'_>,
     all: &[Gossiper<'_>],
     instance_ids: &BTreeSet<InstanceId>,
-) -> Option<Wrong> {
+) -> Option<Finding> {
     all.iter().filter(|other| instance_ids.contains(&other.gossip.me().boot)).find_map(|other| {
         let (instance_id, head) = head(other);
         let read = one.gossip.directory(instance_id).map(Replica::head);
         let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
         let detail = || format!("{me} has replicated the log of {other} to {read:?} of {head}");
-        (read != Some(head)).then(|| (one.machine, detail()))
+        (read != Some(head)).then(|| Finding { machine: one.machine, detail: detail() })
     })
 }
 
 /// Checks that a node's routes match its own tunnels and its replicas of the other nodes' endpoint
 /// logs.
-fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
+fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Finding> {
     let node = run.node_at(one.machine)?;
     let me = one.gossip.me();
     let mut meant: BTreeMap<(EndpointId, InstanceId), u32> = BTreeMap::new();
@@ -116,11 +107,11 @@ fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let local = tunnels(&known);
     if local != said {
         let detail = format!("{} has tunnels for {local:?} but announces {said:?}", me.id);
-        return Some((one.machine, detail));
+        return Some(Finding { machine: one.machine, detail });
     }
     let held = remote(&known);
     let detail = || format!("{} routes to {held:?} but should route to {meant:?}", me.id);
-    (held != meant).then(|| (one.machine, detail()))
+    (held != meant).then(|| Finding { machine: one.machine, detail: detail() })
 }
 
 /// Checks that a node has the same replicated records as the other nodes.
@@ -129,13 +120,16 @@ fn records(
     one: &Gossiper<'_>,
     all: &[Gossiper<'_>],
     instance_ids: &BTreeSet<InstanceId>,
-) -> Option<Wrong> {
+) -> Option<Finding> {
     let digest = |one: &Gossiper<'_>| Some(run.node_at(one.machine)?.records().summary().digest);
     let mine = digest(one)?;
     let mut reachable = all.iter().filter(|other| instance_ids.contains(&other.gossip.me().boot));
     let other = reachable.find(|other| digest(other) != Some(mine))?;
     let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
-    Some((one.machine, format!("{me} and {other} have different records")))
+    Some(Finding {
+        machine: one.machine,
+        detail: format!("{me} and {other} have different records"),
+    })
 }
 
 /// A list of endpoints, each with its upstreams.
