@@ -1,7 +1,7 @@
 //! Where and when a run was disrupted, and how long Pico may take to recover.
 
 use super::Excuse;
-use crate::case::{Case, Chance, Fault, Member, Role, Span, Traffic};
+use crate::case::{Answer, Case, Chance, Fault, Member, Role, Span, Traffic};
 use crate::run::{Exit, Instance, Run};
 use core::ops::Range;
 use core::time::Duration;
@@ -195,10 +195,23 @@ fn scheduled(run: &Run) -> Vec<Disruption> {
         for host in select(case, &fault.names().join(",")) {
             // A client resolves the name and verifies the certificate for each connection.
             let effect = if host.role == Role::Client { Effect::Breaks } else { effect };
-            all.push(Disruption::new(Scope::Host(host), effect, excuse, from..until));
+            let mut disruption = Disruption::new(Scope::Host(host), effect, excuse, from..until);
+            // A new node that finds only itself is a cluster until it resolves its seeds again.
+            if hides_seeds(case, fault) && case.shape.added_node() == Some(host) {
+                disruption.until = until + RECOVERY_MIN;
+                disruption.is_silent = true;
+            }
+            all.push(disruption);
         }
     }
     all
+}
+
+/// Returns whether a fault lets DNS omit the established nodes after a node has been added.
+pub(super) fn hides_seeds(case: &Case, fault: &Fault) -> bool {
+    matches!(fault, Fault::Names { who, answer: Answer::Own | Answer::Partial, at, lasts }
+        if case.shape.added_node().is_some_and(|node| case.shape.selects(who, node))
+            && case.shape.node_added_at.0 <= at.0 + lasts.0)
 }
 
 /// Returns the effect of a fault during its scheduled time.

@@ -224,7 +224,14 @@ impl Path {
         });
         // A call that waits for a link is not visible on the network, but the attempt to connect is.
         let dials = run.world.net().history().dialed_by(entry.member, &period);
-        let links = dials.filter(|dial| entry.workers().contains(&dial.dialer.0));
+        // Each worker has its own links, and only those to the endpoint's nodes can carry the call.
+        let accepted = self.sockets.last().and_then(|socket| run.follow(*socket).1);
+        let links = dials.filter(|dial| {
+            let mut tunnels = run.tunnels.of(&self.destination.endpoint);
+            entry.workers().contains(&dial.dialer.0)
+                && accepted.is_none_or(|(worker, _)| worker == dial.dialer.0)
+                && tunnels.any(|tunnel| Some(run.node_of(tunnel).member) == dial.to)
+        });
         let lost = links.filter(|link| link.closed_by(entry.member) <= period.end).count();
         let is_spent = attempts.len() + lost > RETRIES;
         let has_fault = || self.destination.outage(run, period.clone()).recent_fault().is_some();

@@ -3,11 +3,11 @@
 //! All four compare what has reached a service with the model. The reason for which the model
 //! refuses a visit determines the law.
 
-use super::disruptions::TRANSIT;
+use super::disruptions::{TRANSIT, hides_seeds, period_of};
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Violation};
 use crate::actors::SiteArrival;
-use crate::case::{Answer, Fault, Role, Traffic};
+use crate::case::{Fault, Role, Traffic};
 use crate::run::Instance;
 use crate::run::Run;
 use crate::sites::{Decision, HostName, PolicyVersion, Site};
@@ -150,14 +150,7 @@ fn may_lack_rules(run: &Run, when: Instant) -> bool {
 
 /// Returns whether DNS can tell the added node that it is the only one, as in a new cluster.
 fn has_incomplete_dns(run: &Run) -> bool {
-    let Some(node) = run.case.shape.added_node() else { return false };
     run.case.faults.iter().any(|fault| {
-        let Fault::Names { who, answer: Answer::Own | Answer::Partial, at, lasts } = fault else {
-            return false;
-        };
-        let added = run.case.shape.node_added_at;
-        run.case.shape.selects(who, node)
-            && added.0 <= at.0 + lasts.0
-            && may_lack_rules(run, Instant::ZERO + at.0)
+        hides_seeds(&run.case, fault) && may_lack_rules(run, period_of(&run.case, fault).start)
     })
 }

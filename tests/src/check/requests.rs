@@ -1,6 +1,6 @@
 //! What the invariants require of the HTTP requests of the load.
 
-use super::disruptions::RECOVERY_MIN;
+use super::disruptions::{RECOVERY_MIN, TRANSIT, period_of};
 use super::path::{Failure, Path};
 use super::routes::Destination;
 use super::{Cursor, Excuse, Violation, arrivals};
@@ -103,18 +103,28 @@ impl FinishedRequest<'_> {
         let is_cut = matches!(record.outcome, Outcome::Complete { .. } | Outcome::Broken { .. });
         let visit = run.visit(record);
         let is_slow = record.ended.since(record.began) >= Limits::default().half_close_timeout;
-        let is_uploading = |it: &Arrival| record.ended <= it.last_received + RECOVERY_MIN;
-        let is_late = record.status == Some(504) && arrivals(run, record.id).any(is_uploading);
         Excuse::HalfClosed
             .when(is_cut && plan.is_half_closed() && is_slow)
             .or(Excuse::CloseRace.when(self.has_lost_close_race(run)))
-            .or(Excuse::SlowLink.when(is_late && self.delay_excuse(run) == Some(Excuse::SlowLink)))
+            .or(Excuse::SlowLink.when(self.has_timed_out_during_upload(run)))
             .or(Excuse::Quota.when(run.may_be_over_quota(&visit)))
             .or_else(|| super::budgeted::excuse(run, self))
             .or(Excuse::AccessChanged.when(run.has_access_changed(&visit, record.ended)))
             .or_else(|| {
                 path.single_server_exit(run).filter(|_| is_cut && record.status == Some(101))
             })
+    }
+
+    /// Returns whether the response timed out while a congested link still delivered the body.
+    fn has_timed_out_during_upload(&self, run: &Run) -> bool {
+        let record = self.record;
+        let is_trickling = |arrival: &Arrival| {
+            arrival.began + RECOVERY_MIN < arrival.last_received
+                && record.ended <= arrival.last_received + RECOVERY_MIN
+        };
+        record.status == Some(504)
+            && (run.has_loss(record.began) || run.case.link.rate > 0)
+            && arrivals(run, record.id).any(is_trickling)
     }
 
     /// Returns whether a draining node has closed a connection that was idle or not yet accepted,
@@ -126,10 +136,24 @@ impl FinishedRequest<'_> {
             node.member.role == Role::Node
                 && entry.is_none_or(|entry| reused && entry.member == node.member)
         };
-        let sheds = |fault: &Fault| matches!(fault, Fault::Overload { .. });
-        let is_unread = || arrivals(run, self.record.id).next().is_none();
         self.path.draining(run).any(is_closing)
-            || self.record.behind.is_some() && run.case.faults.iter().any(sheds) && is_unread()
+            || entry.is_some_and(|node| self.was_shed(run, node))
+    }
+
+    /// Returns whether the request was pipelined on a connection that was open while `node` was
+    /// saturated. The node closes such a connection after its next response, however late that is.
+    fn was_shed(&self, run: &Run, node: &Instance) -> bool {
+        let history = run.world.net().history();
+        let Some(index) = history.index_of((self.machine, self.record.conn)) else { return false };
+        let sheds = |fault: &Fault| {
+            let period = period_of(&run.case, fault);
+            matches!(fault, Fault::Overload { who, .. } if run.case.shape.selects(who, node.member))
+                && period.start <= self.record.ended
+                && history[index].dialed <= period.end + TRANSIT
+        };
+        self.record.behind.is_some()
+            && run.case.faults.iter().any(sheds)
+            && arrivals(run, self.record.id).next().is_none()
     }
 
     /// Returns why the request may be delayed by more than a second.
