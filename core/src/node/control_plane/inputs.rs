@@ -235,7 +235,9 @@ impl ControlPlane {
                 self.update_routing(|routing, cx| routing.on_peer_protection(cx, key, node, level));
             }
             DirectoryEntry::Declaration(key, declaration) => {
-                self.routing.on_peer_declaration(key, node, declaration);
+                self.update_routing(|routing, cx| {
+                    routing.on_peer_declaration(cx, key, node, declaration)
+                });
             }
             DirectoryEntry::PlainName(tenant, name, is_set) => {
                 self.limiter.on_peer_plain_name(node, &tenant, &name, is_set);

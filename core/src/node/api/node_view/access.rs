@@ -26,6 +26,9 @@ pub(in crate::node) trait AgentProtection {
 
     /// Iterates over the endpoints that have a target on standby because it is less protected.
     fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
+
+    /// Iterates over the endpoints that have an undeclared tunnel on standby beside a declared one.
+    fn undeclared_standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 }
 
 impl<'a> EffectiveAccess<'a> {
@@ -99,13 +102,7 @@ impl<'a> EffectiveAccess<'a> {
             let targets = self.routes.upstreams(key).iter().map(|upstream| upstream.place);
             let agents = targets
                 .filter(|target| !target.is_remote())
-                .map(|target| {
-                    let is_undeclared = self.is_closed_by_default()
-                        && key.protocol == Protocol::Http
-                        && self.agents.agents_behind(key, target) == Agents::Undeclared;
-                    let undeclared = if is_undeclared { Restriction::Undeclared.bit() } else { 0 };
-                    AgentRestrictions::of_agent(self.agents.agent_restrictions(target) | undeclared)
-                })
+                .map(|target| AgentRestrictions::of_agent(self.agents.agent_restrictions(target)))
                 .reduce(AgentRestrictions::merge)?;
             (agents != AgentRestrictions::default()).then_some((key, agents))
         })

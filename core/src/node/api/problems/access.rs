@@ -25,6 +25,8 @@ pub(super) struct Replicas {
     open: BTreeSet<String>,
     /// The encoded routing keys for which an agent without credentials is on standby.
     standby: BTreeSet<String>,
+    /// The encoded routing keys for which an undeclared agent gets no calls beside a declared one.
+    undeclared: BTreeSet<String>,
     agents: AgentAccess,
 }
 
@@ -45,12 +47,23 @@ impl Replicas {
                 .filter_map(encode)
                 .take(KEYS_MAX)
                 .collect(),
+            undeclared: node
+                .access()
+                .agents
+                .undeclared_standby_keys()
+                .filter_map(encode)
+                .take(KEYS_MAX)
+                .collect(),
             agents: AgentAccess::gather(node, is_wanted),
         }
     }
 
     pub(super) fn add(&mut self, other: Self) {
-        for (own, more) in [(&mut self.open, other.open), (&mut self.standby, other.standby)] {
+        for (own, more) in [
+            (&mut self.open, other.open),
+            (&mut self.standby, other.standby),
+            (&mut self.undeclared, other.undeclared),
+        ] {
             let capacity = KEYS_MAX.saturating_sub(own.len());
             own.extend(more.into_iter().take(capacity));
         }
@@ -70,9 +83,9 @@ pub(super) fn check_replicas(list: &mut List, node: &NodeView<'_>, replicas: &Re
     let differing = replicas.agents.differing(node, &[Networks, Denylist, Requests, PublicPaths]);
     add_endpoints(list, &problem, differing);
 
-    let message = "only some of the endpoint's agents are public or protected";
+    let message = "one agent gets no requests, because it is neither public nor protected";
     let problem = Problem::new(Kind::AccessDiffers, message).with_hint(REPLICA_HINT);
-    add_endpoints(list, &problem, replicas.agents.differing(node, &[Restriction::Undeclared]));
+    add_endpoints(list, &problem, replicas.undeclared.iter().filter_map(|key| key.parse().ok()));
 
     let message = "a less restricted agent takes over if the protected agent disconnects";
     let problem = Problem::new(Kind::OpenStandby, message).with_hint(REPLICA_HINT);

@@ -34,7 +34,9 @@ use crate::node::model::config::NodeConfig;
 use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
 use crate::node::model::snapshot::Snapshot;
 use crate::protocols::protection::{AccessReport, Declaration, Protection};
-use crate::routing::{PeerHealth, Peers, RouteChange, RouteKey, Routes, ShortKey, Target};
+use crate::routing::{
+    PeerHealth, Peers, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target,
+};
 use balance::Rebalancer;
 use health::Health;
 use move_retries::MoveRetries;
@@ -186,13 +188,16 @@ impl Routing {
         self.review_precedence(cx, &key);
     }
 
+    /// Handles a change of the declaration that another node advertises for an endpoint.
     pub(super) fn on_peer_declaration(
         &mut self,
+        cx: &Context<'_>,
         key: ShortKey,
         node: InstanceId,
         declaration: Option<Declaration>,
     ) {
-        self.precedence.on_peer_declaration(key, node, declaration);
+        let key = self.precedence.on_peer_declaration(key, node, declaration);
+        self.review_precedence(cx, &key);
     }
 
     /// Handles a change of another node's claim on a generated name.
@@ -422,7 +427,9 @@ impl Routing {
     /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
     /// so they never see a new target that has to yield.
     fn review_precedence(&mut self, cx: &Context<'_>, key: &RouteKey) {
-        let review = self.precedence.review(key, self.table.routes());
+        let needs_declaration = key.protocol == Protocol::Http
+            && cx.config.requires_grant(cx.snapshot.rules.of(&key.id).as_ref());
+        let review = self.precedence.review(key, self.table.routes(), needs_declaration);
         for change in review.changes {
             match change {
                 Change::Advertise(entry) => self.actions.push_back(Action::Advertise(entry)),

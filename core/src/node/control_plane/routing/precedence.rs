@@ -29,7 +29,7 @@ pub(super) struct Precedence {
     /// This node's directory entries.
     advertised_protection: BTreeMap<RouteKey, Protection>,
     advertised_declarations: BTreeMap<RouteKey, Declaration>,
-    standby: BTreeMap<RouteKey, BTreeMap<Target, RouteRole>>,
+    standby: BTreeMap<RouteKey, BTreeMap<Target, (RouteRole, StandbyCause)>>,
     /// The local tunnels that stay on standby until they close.
     displaced: BTreeSet<Target>,
     generated_names: GeneratedNames,
@@ -42,6 +42,17 @@ enum RouteRole {
     Upstream(u32),
     /// A shortcut that bypasses this node.
     Shortcut(InstanceId),
+}
+
+/// Why a target is kept out of the routes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum StandbyCause {
+    /// Another machine holds the generated name.
+    NameInUse,
+    /// Another agent is better protected, or has been.
+    LessProtected,
+    /// Security level 3 would refuse the calls that another agent is declared to serve.
+    Undeclared,
 }
 
 /// The result of reviewing an endpoint's targets.
@@ -107,17 +118,18 @@ impl Precedence {
         level: Option<Protection>,
     ) -> RouteKey {
         self.peer_protection.insert_or_remove((key.clone(), node), level);
-        let long = self.long_keys.get(&key).cloned();
-        long.unwrap_or_else(|| RouteKey::decode(key.0))
+        self.full_key(key)
     }
 
+    /// Like [`Self::on_peer_protection`], for the entry with the agents' declaration.
     pub(super) fn on_peer_declaration(
         &mut self,
         key: ShortKey,
         node: InstanceId,
         declaration: Option<Declaration>,
-    ) {
-        self.peer_declarations.insert_or_remove((key, node), declaration);
+    ) -> RouteKey {
+        self.peer_declarations.insert_or_remove((key.clone(), node), declaration);
+        self.full_key(key)
     }
 
     /// Handles a change of another node's claim on a generated name. Returns the endpoint to review.
@@ -130,8 +142,14 @@ impl Precedence {
         self.generated_names.update_peer(node, claim, is_set)
     }
 
-    /// Decides which of an endpoint's targets move to or from standby.
-    pub(super) fn review(&mut self, key: &RouteKey, routes: &Routes) -> Review {
+    /// Decides which of an endpoint's targets move to or from standby. With `needs_declaration`,
+    /// neither a rule nor a token lets an undeclared agent serve the endpoint.
+    pub(super) fn review(
+        &mut self,
+        key: &RouteKey,
+        routes: &Routes,
+        needs_declaration: bool,
+    ) -> Review {
         let targets = self.targets(key, routes);
         let shortened = ShortKey::from_route_key(key);
         if targets.is_empty() {
@@ -152,11 +170,18 @@ impl Precedence {
         if best >= Protection::Filtered {
             changes.extend(self.advertise_protection(key, &upstreams, best));
         }
-        for (target, role) in targets {
-            let yields = self.decide_standby(key, target, best);
-            if yields != self.is_standby(key, target) {
-                changes.push(self.set_standby(key, target, role, yields));
-            }
+        let causes: Vec<_> =
+            targets.iter().map(|(target, _)| self.decide_standby(key, *target, best)).collect();
+        let has_declared_agent = targets.iter().zip(&causes).any(|((target, _), cause)| {
+            cause.is_none() && matches!(self.agents_behind(key, *target), Agents::Declared(_))
+        });
+        for ((target, role), cause) in targets.into_iter().zip(causes) {
+            let is_refused = needs_declaration
+                && has_declared_agent
+                && !target.is_remote()
+                && self.agents_behind(key, target) == Agents::Undeclared;
+            let cause = cause.or(is_refused.then_some(StandbyCause::Undeclared));
+            changes.extend(self.set_standby(key, target, role, cause));
         }
         changes.extend(self.advertise_protection(key, &upstreams, best));
         changes.extend(self.advertise_declaration(key, &upstreams));
@@ -182,7 +207,9 @@ impl Precedence {
         for &target in upstreams {
             let of_agent = restrictions.get(&self.agents_behind(key, target));
             report.restrictions = of_agent.cloned().unwrap_or_default();
-            report.standby = self.is_standby(key, target);
+            // An agent that is reported as undeclared needs a flag, and is not displaced.
+            let cause = self.standby_cause(key, target);
+            report.standby = cause.is_some_and(|cause| cause != StandbyCause::Undeclared);
             report.name_in_use = self.is_name_in_use(key, target);
             if let Target::Tunnel { worker, conn } = target
                 && let Some((agent, sent)) = self.tunnels.get_mut(&target)
@@ -217,30 +244,51 @@ impl Precedence {
     }
 
     pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
-        self.standby.get(key).is_some_and(|all| all.contains_key(&target))
+        self.standby_cause(key, target).is_some()
     }
 
+    fn standby_cause(&self, key: &RouteKey, target: Target) -> Option<StandbyCause> {
+        self.standby.get(key)?.get(&target).map(|(_, cause)| *cause)
+    }
+
+    fn keys_on_standby(&self, wanted: StandbyCause) -> impl Iterator<Item = &RouteKey> {
+        let entries = self.standby.iter();
+        let entries =
+            entries.filter(move |(_, targets)| targets.values().any(|(_, cause)| *cause == wanted));
+        entries.map(|(key, _)| key)
+    }
+
+    fn full_key(&self, key: ShortKey) -> RouteKey {
+        let long = self.long_keys.get(&key).cloned();
+        long.unwrap_or_else(|| RouteKey::decode(key.0))
+    }
+
+    /// Records why a target is on standby, if it is. Returns the resulting change of the routes.
     fn set_standby(
         &mut self,
         key: &RouteKey,
         target: Target,
         role: RouteRole,
-        is_standby: bool,
-    ) -> Change {
-        if is_standby {
-            self.standby.entry(key.clone()).or_default().insert(target, role);
-        } else {
-            self.end_standby(key, target);
+        cause: Option<StandbyCause>,
+    ) -> Option<Change> {
+        let was_serving = !self.is_standby(key, target);
+        match cause {
+            Some(cause) => {
+                self.standby.entry(key.clone()).or_default().insert(target, (role, cause));
+            }
+            None => self.end_standby(key, target),
         }
-        match role {
+        let serves = cause.is_none();
+        if serves == was_serving {
+            return None;
+        }
+        Some(match role {
             RouteRole::Upstream(weight) => {
-                let weight = (!is_standby).then_some(weight);
+                let weight = serves.then_some(weight);
                 Change::Upstream(RouteChange { key: key.clone(), target, weight })
             }
-            RouteRole::Shortcut(holder) => {
-                Change::Shortcut(target, (!is_standby).then_some(holder))
-            }
-        }
+            RouteRole::Shortcut(holder) => Change::Shortcut(target, serves.then_some(holder)),
+        })
     }
 
     fn advertise_protection(
@@ -297,8 +345,13 @@ impl Precedence {
         self.machine(target).is_some_and(|machine| !self.generated_names.is_holder(key, machine))
     }
 
-    /// Decides whether a target is on standby, given the `best` protection of its endpoint.
-    fn decide_standby(&mut self, key: &RouteKey, target: Target, best: Protection) -> bool {
+    /// Decides whether a target yields, given the `best` protection of its endpoint.
+    fn decide_standby(
+        &mut self,
+        key: &RouteKey,
+        target: Target,
+        best: Protection,
+    ) -> Option<StandbyCause> {
         if self.is_name_in_use(key, target) {
             // This is no deliberate fallback: an agent that starts with its name in use exits.
             if let Some((agent, _)) = self.tunnels.get(&target)
@@ -307,7 +360,7 @@ impl Precedence {
             {
                 self.displaced.insert(target);
             }
-            return true;
+            return Some(StandbyCause::NameInUse);
         }
         let yields = self.protection(key, target).yields_to(best);
         if yields && let Some((agent, report)) = self.tunnels.get_mut(&target) {
@@ -318,7 +371,7 @@ impl Precedence {
                 self.displaced.insert(target);
             }
         }
-        yields || self.displaced.contains(&target)
+        (yields || self.displaced.contains(&target)).then_some(StandbyCause::LessProtected)
     }
 
     fn protection(&self, key: &RouteKey, target: Target) -> Protection {
@@ -353,7 +406,7 @@ impl Precedence {
     /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
     fn targets(&self, key: &RouteKey, routes: &Routes) -> Vec<(Target, RouteRole)> {
         let standby =
-            self.standby.get(key).into_iter().flatten().map(|(target, role)| (*target, *role));
+            self.standby.get(key).into_iter().flatten().map(|(target, (role, _))| (*target, *role));
         let upstreams = routes
             .upstreams(key)
             .iter()
@@ -422,9 +475,10 @@ impl AgentProtection for Precedence {
     }
 
     fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        let entries = self.standby.iter().filter(|(key, targets)| {
-            targets.keys().any(|target| !self.is_name_in_use(key, *target))
-        });
-        Box::new(entries.map(|(key, _)| key))
+        Box::new(self.keys_on_standby(StandbyCause::LessProtected))
+    }
+
+    fn undeclared_standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
+        Box::new(self.keys_on_standby(StandbyCause::Undeclared))
     }
 }
