@@ -143,8 +143,9 @@ fn rule_that_protects_nothing_is_reported_with_the_likely_endpoint() {
 fn allowlisted_proxy_that_is_not_trusted_is_reported() {
     let site = &mut Deployment::new(&[Two]);
     site.start(listener("acme-a", ""));
-    site.ok("PUT /rules/acme-a", r#"{"networks": "192.0.2.7"}"#);
+    site.ok("PUT /rules/acme-*", r#"{"networks": "192.0.2.7"}"#);
     site.fetch(OFFICE, "GET acme-a", ANN);
+    site.fetch(OFFICE, "GET acme-invented", "x-forwarded-for: 203.0.113.5\r\n");
     assert!(problem(site, "untrusted_proxy").is_null());
     site.fetch(OFFICE, "GET acme-a", "x-forwarded-for: 203.0.113.5\r\n");
     assert_eq!(problem(site, "untrusted_proxy")["name"], "acme-a");

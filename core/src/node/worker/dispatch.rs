@@ -113,9 +113,7 @@ impl Worker {
             Action::LinkDraining(instance) => self.router.mark_draining(instance),
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
-            Action::UntrustedProxy(found) => {
-                self.reporter.report_untrusted_proxy(&mut self.io, *found);
-            }
+            Action::UntrustedProxy(found) => self.report_untrusted_proxy(*found),
             Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
             Action::Report(event) => self.io.events.push(*event),
             Action::Log(log_event) => self.log(*log_event),
@@ -295,9 +293,7 @@ impl Worker {
                 self.reporter.count(Count::RelayedCallEnded { is_complete, stalls });
             }
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
-            Action::UntrustedProxy(found) => {
-                self.reporter.report_untrusted_proxy(&mut self.io, *found);
-            }
+            Action::UntrustedProxy(found) => self.report_untrusted_proxy(*found),
             Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
             Action::Report(event) => self.io.events.push(*event),
             Action::Log(last_event) => self.log(*last_event),

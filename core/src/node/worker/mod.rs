@@ -62,7 +62,7 @@ use crate::node::connections::connection::Role;
 use crate::node::message::{CallId, Message, ToWorker};
 use crate::node::model::config::NodeConfig;
 use crate::proxy::call::UnsentBody;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, RouteKey};
 use authorizer::{Authorizer, Context};
 use connections::{Connections, Entry, Kind};
 use io::Io;
@@ -191,6 +191,13 @@ impl Worker {
 
     fn report_limit(&mut self, limit: ResourceLimit, endpoint: Option<&EndpointId>) {
         self.reporter.report_limit(&mut self.io, limit, endpoint);
+    }
+
+    fn report_untrusted_proxy(&mut self, (endpoint, proxy): (EndpointId, IpAddr)) {
+        // A client can make up any number of names, which must not displace the real endpoints.
+        if RouteKey::for_all_protocols(&endpoint).iter().any(|key| self.router.is_online(key)) {
+            self.reporter.report_untrusted_proxy(&mut self.io, endpoint, proxy);
+        }
     }
 }
 

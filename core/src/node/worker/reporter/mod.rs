@@ -180,7 +180,8 @@ impl Reporter {
     pub(super) fn report_untrusted_proxy(
         &mut self,
         io: &mut Io,
-        (endpoint, proxy): (EndpointId, IpAddr),
+        endpoint: EndpointId,
+        proxy: IpAddr,
     ) {
         if self.untrusted_proxies.record(io.now(), &endpoint, proxy) {
             io.events.push(event::Event::UntrustedProxy { endpoint, proxy });
