@@ -126,12 +126,9 @@ impl ControlPlane {
             Comparison { after: self.access(), before: &before, stated: &before, visible }
                 .of_file();
         if changes.total > 0 {
-            let listed = changes.listed.iter();
             self.io.emit(Event::AudiencesChanged {
-                is_major: listed
-                    .clone()
-                    .any(|change| !change.after.starts_with(&format!("{} (", change.before))),
-                changes: listed.map(ToString::to_string).collect(),
+                is_major: changes.is_major,
+                changes: changes.listed.iter().map(ToString::to_string).collect(),
                 total: changes.total,
             });
         }

@@ -1,6 +1,7 @@
 //! The public addresses of endpoints.
 
 use super::{Agents, EffectiveAccess, Way};
+use crate::access::endpoints::audience::Audience;
 use crate::basics::prelude::*;
 use crate::cluster::management::port;
 use crate::routing::{EndpointId, Protocol, RouteKey, endpoint_by_name};
@@ -27,6 +28,12 @@ pub(super) struct Destination {
     pub(super) name: String,
     pub(super) way: Way,
     pub(super) agents: Agents,
+}
+
+impl Destination {
+    pub(super) fn audience<'a>(&'a self, access: EffectiveAccess<'a>) -> Audience<'a> {
+        access.audience(&self.name, self.way, self.agents)
+    }
 }
 
 impl EffectiveAccess<'_> {

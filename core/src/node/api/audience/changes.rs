@@ -33,6 +33,8 @@ pub(in crate::node) struct AccessChanges {
     pub(in crate::node) total: usize,
     pub(in crate::node) warnings: Warnings,
     pub(in crate::node) has_side_effects: bool,
+    /// Whether any change is more than a change of the entries in a list.
+    pub(in crate::node) is_major: bool,
 }
 
 /// Collects the results for each address.
@@ -40,6 +42,8 @@ pub(in crate::node) struct AccessChanges {
 struct Findings {
     comparer: Comparer,
     changes: Vec<AccessChange>,
+    /// The number of changes that leave the summary of their audience as it was.
+    minor_changes: usize,
     unbanned: BTreeSet<String>,
     locked_out: BTreeSet<String>,
     public_agents: BTreeSet<String>,
@@ -121,14 +125,13 @@ impl Comparison<'_> {
     }
 
     fn compare_address(self, address: &Address, findings: &mut Findings) {
-        let views = [self.before, self.stated, self.after.snapshot]
-            .map(|snapshot| EffectiveAccess { snapshot, ..self.after });
-        let destinations = views.map(|view| self.resolve(view, address));
-        let [old, stated, new] = core::array::from_fn(|at| {
-            let Destination { name, way, agents } = destinations.get(at)?.as_ref()?;
-            Some(views.get(at)?.audience(name, *way, *agents))
-        });
-        let [old_destination, _, new_destination] = &destinations;
+        let view = |snapshot| EffectiveAccess { snapshot, ..self.after };
+        let old_destination = self.resolve(view(self.before), address);
+        let stated_destination = self.resolve(view(self.stated), address);
+        let new_destination = self.resolve(self.after, address);
+        let old = old_destination.as_ref().map(|to| to.audience(view(self.before)));
+        let stated = stated_destination.as_ref().map(|to| to.audience(view(self.stated)));
+        let new = new_destination.as_ref().map(|to| to.audience(self.after));
         let Some(destination) = new_destination.as_ref().or(old_destination.as_ref()) else {
             return;
         };
@@ -142,12 +145,16 @@ impl Comparison<'_> {
         let (Some(old), Some(new)) = (&old, &new) else {
             // Adding or removing an address is what its request states.
             change.opened = new.is_some();
-            return findings.changes.extend((change.before != change.after).then_some(change));
+            if change.before != change.after {
+                findings.changes.push(change);
+            }
+            return;
         };
         let is_locked_out = findings.note_remaining_access(self, destination, old, new);
         if let Some(lost) = findings.comparer.lost_condition(old, new) {
             change.opened = true;
             if change.before == change.after {
+                findings.minor_changes += 1;
                 change.after = format!("{} ({})", change.after, lost.requirement.relaxation());
             }
             change.side_effect = stated
@@ -230,7 +237,7 @@ impl Findings {
     }
 
     fn finish(self) -> AccessChanges {
-        let Self { mut changes, unbanned, locked_out, public_agents, .. } = self;
+        let Self { mut changes, minor_changes, unbanned, locked_out, public_agents, .. } = self;
         changes.sort_by_key(|change| (!change.side_effect, change.warning_code.is_none()));
         let mut lines_by_code = BTreeMap::<&str, Vec<String>>::new();
         for change in &changes {
@@ -263,7 +270,8 @@ impl Findings {
         let total = changes.len();
         let has_side_effects = changes.iter().any(|change| change.side_effect);
         changes.truncate(LISTED_MAX);
-        AccessChanges { listed: changes, total, warnings, has_side_effects }
+        let is_major = total > minor_changes;
+        AccessChanges { listed: changes, total, warnings, has_side_effects, is_major }
     }
 }
 
