@@ -67,7 +67,7 @@ pub enum Event {
         /// The link, which is a secret.
         link: PrivateLink,
     },
-    /// A node that started without state admits nobody, because it lacks its cluster's rules.
+    /// A node admits nobody, because it may lack its cluster's rules.
     #[non_exhaustive]
     RulesMissing {
         /// A description for people, with the seeds that have not answered.

@@ -313,7 +313,7 @@ pub(crate) fn status(response: &str) -> u16 {
     response.get(9..12).map_or(0, |status| status.parse().unwrap())
 }
 
-fn with_storage(
+pub(crate) fn with_storage(
     config: &NodeConfig,
     records: Vec<pico_core::internal::records::Record>,
 ) -> NodeConfig {

@@ -1,15 +1,17 @@
 //! At security level 3, public is a grant (`spec/protection.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, listener, status};
+use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, listener, status, with_storage};
 use crate::server::inherit::{PASSWORD, TOKEN, node};
-use crate::server::kit::{Agent, Cluster};
+use crate::server::kit::{Agent, Cluster, Rig, add_cluster_key, default_config, seed};
 use http::Method;
 use pico_core::event::Restriction;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{ConnectionInfo, Port};
+use pico_core::internal::records::Record;
 use pico_core::node::SecurityLevel::{One, Three, Two};
 use pico_core::rpc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[test]
@@ -91,6 +93,51 @@ fn lost_state_closes_the_sites_that_rules_protected() {
 }
 
 #[test]
+fn node_that_has_left_a_running_cluster_waits_for_its_rules() {
+    for (level, is_stale_node_ready) in [(Two, true), (Three, false)] {
+        let config = |node, disks: &BTreeMap<usize, Vec<Record>>, run: u64| {
+            let mut config = default_config(node);
+            config.instance_id.0 += 100 * run;
+            config.security_level = level;
+            config.seeds = vec![seed(0), seed(1)];
+            add_cluster_key(&mut config);
+            with_storage(&config, disks.get(&node).cloned().unwrap_or_default())
+        };
+        let nodes = [0, 1].map(|node| Rig::of(config(node, &BTreeMap::new(), 0)));
+        let cluster = &mut Cluster::of(nodes.into());
+        let restart = |cluster: &mut Cluster, node, run| {
+            cluster.start(node, config(node, &cluster.disks, run));
+            cluster.pass(Duration::from_secs(15));
+        };
+        let stop = |cluster: &mut Cluster, node: usize| {
+            cluster.nodes[node].drain();
+            cluster.pass(Duration::from_secs(70));
+            cluster.kill(node);
+        };
+        let is_ready = |cluster: &mut Cluster, node| cluster.metric(node, "pico_ready") == 1;
+        cluster.pass(Duration::from_secs(15));
+
+        // Node 0 stops last, and may have confirmed changes that node 1 lacks.
+        stop(cluster, 1);
+        stop(cluster, 0);
+        restart(cluster, 1, 1);
+        assert_eq!(is_ready(cluster, 1), is_stale_node_ready);
+        stop(cluster, 1);
+        restart(cluster, 0, 2);
+        assert!(is_ready(cluster, 0));
+        restart(cluster, 1, 3);
+        assert!(is_ready(cluster, 1));
+
+        // Nodes that stop together start together.
+        cluster.nodes[0].drain();
+        stop(cluster, 1);
+        restart(cluster, 0, 4);
+        restart(cluster, 1, 5);
+        assert!(is_ready(cluster, 0) && is_ready(cluster, 1));
+    }
+}
+
+#[test]
 fn reload_that_withdraws_a_declaration_closes_the_old_tunnel_too() {
     for flags in ["public", "office", "password"] {
         let site = &mut Deployment::new(&[Three]);
@@ -124,6 +171,35 @@ fn public_agent_does_not_return_after_a_protected_one() {
         site.stop(protected);
         site.restart(true);
         assert_eq!(site.visit("GET acme-a", "") == 200, is_public_again);
+    }
+}
+
+#[test]
+fn undeclared_replica_gets_no_calls_that_it_would_refuse() {
+    for (levels, flag) in [(&[Three][..], "public"), (&[Three, Three], "office")] {
+        let site = &mut Deployment::new(levels);
+        let undeclared = site.start(listener("acme-a", ""));
+        let declared = site.start(listener("acme-a", flag));
+        let visit_often = |site: &mut Deployment| {
+            for _ in 0..20 {
+                assert_eq!(status(&site.fetch(OFFICE, "GET acme-a", "")), 200);
+            }
+        };
+        visit_often(site);
+        assert!(site.agents[undeclared].access.restrictions.contains(&Restriction::Undeclared));
+        assert!(site.ok("GET /status/problems", "").to_string().contains("access_differs"));
+
+        // Under a rule that grants access, the replicas share the calls.
+        site.ok("PUT /rules/acme-a", r#"{"access": "public"}"#);
+        site.pass(Duration::from_secs(1));
+        visit_often(site);
+        assert!(!site.agents[undeclared].requests.is_empty());
+
+        site.ok("DELETE /rules/acme-a?confirm=true", "");
+        visit_often(site);
+        site.stop(declared);
+        site.pass(Duration::from_secs(1));
+        assert_eq!(status(&site.fetch(OFFICE, "GET acme-a", "")), 403);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Decides when a node that started without records has those of its cluster
+//! Decides when a node that started without its cluster's current records has them
 //! (`spec/objects.md#nodes-that-start-empty`).
 
 use super::membership::Membership;
@@ -8,7 +8,7 @@ use crate::cluster::gossip::Member;
 use crate::cluster::records::{self, Input, Kind, NEVER_EXPIRES};
 use crate::node::model::config::{NodeConfig, SecurityLevel};
 use crate::node::model::directory_entry::BootstrapStage;
-use crate::node::model::stored_state::INCOMPLETE_KEY;
+use crate::node::model::stored_state::{INCOMPLETE_KEY, LEFT_VALUE, StoredState};
 use crate::node::model::version::version;
 
 /// The bootstrap stages of this node and of the live nodes.
@@ -21,6 +21,10 @@ pub(super) struct Bootstrap {
     has_management: bool,
     /// Whether the node admits nobody without the cluster's rules.
     requires_rules: bool,
+    /// Whether the node stops trusting its records when it leaves a running cluster.
+    expires_records: bool,
+    /// Whether the previous run has left a running cluster.
+    has_left: bool,
 }
 
 impl Bootstrap {
@@ -44,6 +48,17 @@ impl Bootstrap {
             peers: BTreeMap::new(),
             has_management: config.management,
             requires_rules: config.security_level >= SecurityLevel::Two,
+            expires_records: config.security_level >= SecurityLevel::Three,
+            has_left: config.storage.as_ref().is_some_and(StoredState::has_left),
+        }
+    }
+
+    /// Marks the storage as outdated, unless this is the last node to leave. The others confirm
+    /// changes without a node that has left, so its rules may admit clients that they refuse.
+    pub(super) fn on_leaving(&self, membership: &Membership, records: &mut records::Machine) {
+        if self.expires_records && self.is_established() && !membership.peers().is_empty() {
+            // If the records are full, the next run trusts them, as it does after a crash.
+            _ = records.put(Kind::LOCAL, INCOMPLETE_KEY, LEFT_VALUE, NEVER_EXPIRES);
         }
     }
 
@@ -138,8 +153,10 @@ impl Bootstrap {
         } else {
             "may lack the cluster's rules and revocations"
         };
+        let cause =
+            if self.has_left { "was stopped before other nodes" } else { "started without state" };
         let silent = silent.join(", ");
-        Some(format!("the node started without state and {effect} (no answer from {silent})"))
+        Some(format!("the node {cause} and {effect} (no answer from {silent})"))
     }
 }
 

@@ -63,7 +63,7 @@ use crate::node::message::{Message, ToControlPlane, ToVerifier};
 use crate::node::model::config::{ConfigError, NodeConfig};
 use crate::node::model::roster::SILENCE;
 use crate::node::model::snapshot::Snapshot;
-use crate::node::model::stored_state::StoredState;
+use crate::node::model::stored_state::{StoredState, store_level};
 use crate::proxy::traffic::{self, Counts, Totals};
 use crate::routing::{RouteKey, Routes};
 use acme::Acme;
@@ -264,6 +264,9 @@ impl ControlPlane {
         self.publish_registry();
         for revocation in &stored.revocations {
             self.receive(now, ToControlPlane::Revoked(revocation.clone()));
+        }
+        if store_level(&mut self.records, self.config.security_level) {
+            self.pump_records();
         }
     }
 

@@ -235,6 +235,7 @@ impl ControlPlane {
     }
 
     fn hand_over_and_leave(&mut self) {
+        self.bootstrap.on_leaving(&self.membership, &mut self.records);
         let count = self.usage.close(&mut self.records, &self.snapshot.registry, &self.membership);
         self.pump_records();
         let recipients = usage::handover_recipients(&self.membership, self.management.as_ref());

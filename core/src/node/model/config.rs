@@ -316,7 +316,7 @@ impl NodeConfig {
         self.management && self.storage.as_ref().is_some_and(StoredState::has_objects)
     }
 
-    /// Returns whether the node joins a cluster whose records it has never had.
+    /// Returns whether the node joins a cluster whose current records it may lack.
     pub(in crate::node) fn starts_empty(&self) -> bool {
         let joins = self.management && self.gossip.is_some() && !self.seeds.is_empty();
         joins && !self.storage.as_ref().is_some_and(StoredState::is_established)

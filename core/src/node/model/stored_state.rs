@@ -3,7 +3,8 @@
 use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::records::{Kind, Record};
+use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
+use crate::node::model::config::SecurityLevel;
 
 /// The state that earlier runs of a node have stored. Clones share their records.
 #[derive(Clone, Debug)]
@@ -34,26 +35,55 @@ impl StoredState {
         Self { now, records: Arc::new(records), revocations }
     }
 
-    /// Returns whether an earlier run has had the cluster's records.
+    /// Returns whether the run that has stored `records` had security level 3.
+    #[doc(hidden)]
+    pub fn had_level_three(records: &[Record]) -> bool {
+        local_record(records, LEVEL_THREE_KEY).is_some_and(|mark| mark.value.is_some())
+    }
+
+    /// Returns whether an earlier run has had the cluster's records, and has not marked them as
+    /// outdated.
     pub(in crate::node) fn is_established(&self) -> bool {
-        match self.local_record(INCOMPLETE_KEY) {
+        match local_record(&self.records, INCOMPLETE_KEY) {
             Some(mark) => mark.value.is_none(),
             None => !self.records.is_empty(),
         }
     }
 
+    /// Returns whether the node has left a running cluster, and has not had its records since.
+    pub(in crate::node) fn has_left(&self) -> bool {
+        let mark = local_record(&self.records, INCOMPLETE_KEY);
+        mark.is_some_and(|mark| mark.value.as_deref() == Some(LEFT_VALUE))
+    }
+
     /// Returns whether the node has met no other node since it last ran without seeds.
     pub(in crate::node) fn was_single(&self) -> bool {
-        self.local_record(SINGLE_KEY).is_some_and(|mark| mark.value.is_some())
+        local_record(&self.records, SINGLE_KEY).is_some_and(|mark| mark.value.is_some())
     }
 
     pub(in crate::node) fn has_objects(&self) -> bool {
         self.records.iter().any(|record| record.kind.is_managed_object())
     }
+}
 
-    fn local_record(&self, key: &[u8]) -> Option<&Record> {
-        self.records.iter().rfind(|record| record.kind == Kind::LOCAL && *record.key == *key)
+/// Records whether this run has security level 3. Returns whether the records may have changed.
+pub(in crate::node) fn store_level(records: &mut records::Machine, level: SecurityLevel) -> bool {
+    let is_level_three = level >= SecurityLevel::Three;
+    let is_marked = records.get(Kind::LOCAL, LEVEL_THREE_KEY).is_some();
+    if !records.has_storage() || is_marked == is_level_three {
+        return false;
     }
+    // If the records are full, the next start tries again.
+    if is_level_three {
+        _ = records.put(Kind::LOCAL, LEVEL_THREE_KEY, &[], NEVER_EXPIRES);
+    } else {
+        _ = records.delete(Kind::LOCAL, LEVEL_THREE_KEY);
+    }
+    true
+}
+
+fn local_record<'a>(records: &'a [Record], key: &[u8]) -> Option<&'a Record> {
+    records.iter().rfind(|record| record.kind == Kind::LOCAL && *record.key == *key)
 }
 
 /// The error of [`StoredState::decode`].
@@ -62,10 +92,14 @@ impl StoredState {
 #[non_exhaustive]
 pub struct DamagedState;
 
-/// The key of the local record that exists until the node has had the cluster's records.
+/// The key of the local record that exists while the node may lack the cluster's records.
 pub(in crate::node) const INCOMPLETE_KEY: &[u8] = b"incomplete";
+/// The value of that record after the node has left a running cluster.
+pub(in crate::node) const LEFT_VALUE: &[u8] = b"left";
 /// The key of the local record that a node without seeds keeps until it meets another node.
 pub(in crate::node) const SINGLE_KEY: &[u8] = b"single";
 /// The key of the local record with the gossip address and the ID of the node's latest run in a
 /// cluster.
 pub(in crate::node) const IDENTITY_KEY: &[u8] = b"identity";
+/// The key of the local record that exists while the node has security level 3.
+const LEVEL_THREE_KEY: &[u8] = b"level-3";

@@ -90,8 +90,9 @@ pub fn node_event(event: &Event) {
         let hint = "tokens and certificates depend on the time; synchronize the clocks with NTP";
         warn!(target: CLUSTER, node, seconds_ahead = seconds, reference, hint, "clock skew");
     } else if let Event::RulesMissing { why, .. } = event {
-        let hint = "start all nodes in cluster.join, and open their gossip ports; only the first \
-            node of a new cluster may start without cluster.join";
+        let hint = "start all nodes in cluster.join, and open their gossip ports, or remove the \
+            entries of nodes that no longer exist; only the first node of a new cluster may start \
+            without cluster.join";
         warn!(target: CLUSTER, why, hint, "waiting for the cluster's rules");
     } else if let Event::ClockSkewEnded { node, .. } = event {
         info!(target: CLUSTER, node, "clock skew ended");

@@ -106,7 +106,7 @@ pub(super) fn check_health(
     }
 }
 
-/// Adds the nodes that started empty, and have not found the cluster's rules.
+/// Adds the nodes that started without the cluster's current rules, and have not found them.
 pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, String>) {
     for (name, why) in nodes {
         let problem = Problem::new(Kind::RulesMissing, why.clone()).with_hint(
