@@ -2199,9 +2199,9 @@
   replace: "None::<()>?;"
   killed-by: { tests: [server::ways_in] }
 - name: every-path-is-public
-  file: core/src/node/connections/admit/credentials.rs
-  find: "is_preflight || effective.has_public_path(head)"
-  replace: "is_preflight || effective.has_public_paths()"
+  file: core/src/access/endpoints/rule.rs
+  find: "!self.public_paths.is_empty() && paths::any_matches(&self.public_paths, head)"
+  replace: "!self.public_paths.is_empty()"
   killed-by: { tests: [server::managed_rules] }
 - name: public-path-receives-the-password
   file: core/src/node/connections/admit/credentials.rs
