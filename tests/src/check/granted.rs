@@ -12,15 +12,17 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
     let visits = if run.case.shape.is_level_three() { visits::at_rest(run) } else { Vec::new() };
     let state = &run.administration;
     for visit in &visits {
+        let Some(arrival) = visit.arrivals.first() else { continue };
         let (planned, began) = (&visit.record.visit, visit.record.began);
         let is_refusal = |other: &&FinishedVisit<'_>| {
             other.ended <= began
                 && matches!(other.record.status, Some(401 | 403 | 405 | 407))
                 && other.arrivals.is_empty()
                 && other.record.visit.presents_at_least(planned)
+                && other.outdated_tunnel(run, arrival.site).is_none()
         };
         let refusal = visits.iter().filter(is_refusal).max_by_key(|other| other.record.began);
-        let Some((refused, arrival)) = refusal.zip(visit.arrivals.first()) else { continue };
+        let Some(refused) = refusal else { continue };
         let old = state.versions_at(refused.record.visit.node, refused.record.began, refused.ended);
         let new = state.versions_at(planned.node, began, arrival.at);
         // A change that is still spreading can refuse a visit before another node admits one.

@@ -114,6 +114,7 @@ fn excuse(
         path.excuse(run, has_failed.then(|| Failure::of(record.status, has_arrived)))
     };
     fault
+        .or_else(|| visit.outdated_tunnel(run, site).filter(|_| is_admitted))
         .or(Excuse::AccessChanged.when(has_changed))
         .or(Excuse::Starting.when(is_registering))
         .or_else(|| path.single_server_exit(run).filter(|_| record.visit.kind.is_session()))

@@ -1,11 +1,12 @@
 //! The visits of the users' sites, with what the model requires of each.
 
-use super::Violation;
+use super::disruptions::{RECOVERY_MIN, earlier};
 use super::path::Path;
 use super::routes::Destination;
+use super::{Excuse, Violation};
 use crate::actors::{SiteArrival, VisitRecord};
 use crate::case::{Member, Role};
-use crate::run::{Phase, Run};
+use crate::run::{Phase, Run, Tunnel};
 use crate::sites::{Decision, Site};
 use core::fmt::Write as _;
 use pico_core::Instant;
@@ -61,6 +62,30 @@ impl FinishedVisit<'_> {
             decided: answered.unwrap_or(self.ended),
             ended: self.ended,
         }
+    }
+
+    /// Returns why a node may refuse the visit on a tunnel from before the agent had its password.
+    pub(super) fn outdated_tunnel(&self, run: &Run, site: Site) -> Option<Excuse> {
+        let VisitRecord { visit, began, status, .. } = self.record;
+        let in_force = |from, until| run.administration.in_force(visit.node, from, until).iter();
+        let was_undeclared = |from, until| {
+            in_force(from, until).any(|old| {
+                in_force(*began, self.ended)
+                    .any(|new| new.policy.needs_newer_tunnel(&old.policy, site, visit))
+            })
+        };
+        let is_outdated = |tunnel: &Tunnel| {
+            let connection = &run.world.net().history()[tunnel.legs[0]];
+            tunnel.opened <= self.ended
+                && *began <= connection.closed_by(run.node_of(tunnel).member)
+                && was_undeclared(connection.dialed, tunnel.opened)
+        };
+        if *status != Some(403) || !run.tunnels.of(site.endpoint()).any(is_outdated) {
+            return None;
+        }
+        Excuse::Starting
+            .when(was_undeclared(earlier(*began, RECOVERY_MIN), *began))
+            .or_else(|| Destination::of_site(run, site).outage(run, *began..*began).recent_fault())
     }
 
     /// Reports the visit as a violation of a checker's invariant.

@@ -171,6 +171,14 @@ impl Policy {
         Decision::Admitted { site, is_routed: self.is_routed(site, visit) }
     }
 
+    /// Returns whether a node would refuse a visit on a tunnel that the agent has opened under an
+    /// `earlier` policy. A tunnel declares only the password that its agent had in the handshake.
+    pub fn needs_newer_tunnel(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
+        self.credentials(site, visit).declaration
+            && earlier.credentials(site, visit).agent_password.is_none()
+            && !site.is_declared()
+    }
+
     /// Returns whether the agent's path route applies to a visit of `site`.
     pub fn is_routed(&self, site: Site, visit: &Visit) -> bool {
         site == Site::Wiki && self.has_route && visit.path.starts_with("/api")
