@@ -1,7 +1,6 @@
 //! Invariant 6: every request gets a response or a clean error. Invariants 11 and 19 require the
 //! same of some requests, and so name the cause of a failure.
 
-use super::path::Path;
 use super::requests::FinishedRequest;
 use super::{Cursor, Violation};
 use crate::actors::Outcome;
@@ -50,20 +49,23 @@ impl Checker {
 
 /// Checks the requests that overlap the shutdown of a node, or of an agent of their endpoint.
 pub(super) fn during_shutdown(new: &mut Cursor, run: &Run) -> Result<(), Violation> {
-    check_some(new, run, |path| path.draining(run).next().is_some())
+    check_some(new, run, |request| request.path.draining(run).next().is_some())
 }
 
 /// Checks the requests for endpoints of which a service is down.
 pub(super) fn during_dead_service(new: &mut Cursor, run: &Run) -> Result<(), Violation> {
-    check_some(new, run, |path| path.destination.has_dead_service(run, &(path.began..path.decided)))
+    check_some(new, run, |FinishedRequest { path, .. }| {
+        path.destination.has_dead_service(run, &(path.began..path.decided))
+    })
 }
 
-fn check_some(
+/// Checks the new requests that `selects` accepts.
+pub(super) fn check_some(
     new: &mut Cursor,
     run: &Run,
-    selects: impl Fn(&Path) -> bool,
+    selects: impl Fn(&FinishedRequest<'_>) -> bool,
 ) -> Result<(), Violation> {
-    for request in new.requests(run).iter().filter(|request| selects(&request.path)) {
+    for request in new.requests(run).iter().filter(|request| selects(request)) {
         if run.verdicts.is_violation(request.has_failed(run), request.excuse(run)) {
             return Err(request.violation(run));
         }

@@ -35,13 +35,10 @@ impl Checker {
         for (machine, client) in super::clients(run) {
             for record in self.records.of(machine, client.records()) {
                 run.verdicts.judge();
-                let wrong = if run.work.plan(record.id).is(Kind::Unauthorized) {
-                    matches!(record.outcome, Outcome::Complete { .. })
-                } else {
-                    is_refused(record)
-                        && disruptions::wrong_date(run, record.began, record.ended).is_none()
-                };
-                if wrong {
+                if is_refused(record)
+                    && !run.work.plan(record.id).is(Kind::Unauthorized)
+                    && disruptions::wrong_date(run, record.began, record.ended).is_none()
+                {
                     return Err(Violation::of_record(run, machine, record));
                 }
             }

@@ -1,5 +1,6 @@
 //! Invariant 45: a process stays within its memory limit, and prefers small windows to resets.
 
+use super::answered::check_some;
 use super::requests::FinishedRequest;
 use super::{Cursor, Excuse, KnownFailure, Violation};
 use crate::actors::Outcome;
@@ -20,14 +21,7 @@ pub(super) fn check(new: &mut Cursor, run: &Run) -> Result<(), Violation> {
             return Err(Violation::new(run, detail).by(instance.machines[0]));
         }
     }
-    for request in new.requests(run) {
-        if run.case.load.has_paused_downloads(request.plan.endpoint)
-            && run.verdicts.is_violation(request.has_failed(run), request.excuse(run))
-        {
-            return Err(request.violation(run));
-        }
-    }
-    Ok(())
+    check_some(new, run, |request| run.case.load.has_paused_downloads(request.plan.endpoint))
 }
 
 /// Returns why a request may fail because of the memory that paused downloads hold.

@@ -191,7 +191,7 @@ pub fn checkers() -> Vec<Checker> {
             "a status API query about any node gets a complete response or one clean error within \
              the API's timeouts, and a complete response once all faults have healed; a \
              cluster-wide query names exactly the missing nodes",
-            with_state(told::Checker::check),
+            with_state(told::check),
         ),
         Checker::new(
             16,

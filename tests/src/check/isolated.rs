@@ -6,7 +6,7 @@ use crate::case::{Fault, Intrusion};
 use crate::run::{Phase, Run};
 use pico_core::gossip::Counts;
 use pico_core::id::InstanceId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Checks that membership lists contain only real members and that foreign packets change no state.
 pub(super) fn check(round_robin: &mut RoundRobin, run: &Run) -> Result<(), Violation> {
@@ -17,10 +17,10 @@ pub(super) fn check(round_robin: &mut RoundRobin, run: &Run) -> Result<(), Viola
         run.verdicts.judge();
     }
     let owners = gossipers::owners(&ours);
-    let instance_ids: BTreeSet<InstanceId> = gossipers::owners(&theirs).into_keys().collect();
+    let foreign_owners = gossipers::owners(&theirs);
     let found = some.iter().find_map(|one| check_members(one, &owners).err());
     let found = found
-        .or_else(|| theirs.iter().find_map(|one| check_foreign_members(one, &instance_ids).err()))
+        .or_else(|| theirs.iter().find_map(|one| check_members(one, &foreign_owners).err()))
         .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
         .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
     found.map_or(Ok(()), |finding| Err(Violation::of_finding(run, finding)))
@@ -39,17 +39,6 @@ fn check_members(
         }
     }
     Ok(())
-}
-
-/// Checks that a node of the second, unrelated cluster lists only members of that cluster.
-fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<InstanceId>) -> Result<(), Finding> {
-    match one.gossip.members().find(|member| !theirs.contains(&member.boot)) {
-        Some(member) => {
-            let detail = format!("the foreign cluster has the member {member:?}");
-            Err(Finding { machine: one.machine, detail })
-        }
-        None => Ok(()),
-    }
 }
 
 /// Checks that a node received no malformed packets and none from another cluster, unless a fault

@@ -1,48 +1,33 @@
 //! Invariant 15: status API queries get a timely and truthful response.
 
-use super::{Cursor, Excuse, Violation, cluster_queries, disruptions};
+use super::{Excuse, Violation, cluster_queries, disruptions};
 use crate::actors::{Answer, Operator, Query};
 use crate::case::{Member, Role};
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use pico_core::{Instant, Limits, Reason};
+use std::collections::BTreeSet;
 
 /// Checks the outcomes of the operator's status API queries.
-#[derive(Debug, Default)]
-pub(super) struct Checker {
-    new: Cursor,
-    /// The queries that were still in progress at the last check.
-    open: Vec<usize>,
-}
-
-impl Checker {
-    pub(super) fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        for instance in run.instances.of(Role::Operator) {
-            let machine = instance.machines[0];
-            let all = run.world.host::<Operator>(machine).queries();
-            let known = all.len() - self.new.of(machine, all).len();
-            self.open.extend(known..all.len());
-            let open = std::mem::take(&mut self.open);
-            for at in open {
-                let query = &all[at];
-                if query.ended.is_none() {
-                    self.open.push(at);
-                } else if let Err(detail) = check_query(run, machine, query) {
-                    let violation = Violation::new(run, detail).seen(format_args!("{query:?}"));
-                    let ended = query.ended.unwrap_or(query.began);
-                    return Err(violation.at(ended).by(machine));
-                }
-            }
+pub(super) fn check(checked: &mut BTreeSet<usize>, run: &Run) -> Result<(), Violation> {
+    let Some(operator) = run.instances.of(Role::Operator).next() else { return Ok(()) };
+    let machine = operator.machines[0];
+    let queries = run.world.host::<Operator>(machine).queries();
+    for (index, query) in queries.iter().enumerate() {
+        if let Some(ended) = query.ended
+            && checked.insert(index)
+            && let Err(detail) = check_query(run, machine, query)
+        {
+            let violation = Violation::new(run, detail).seen(format_args!("{query:?}"));
+            return Err(violation.at(ended).by(machine));
         }
-        if run.phase == Phase::Idle && !self.open.is_empty() {
-            return Err(Violation::new(
-                run,
-                format!("{} status queries never finished", self.open.len()),
-            ));
-        }
-        Ok(())
     }
+    let open = queries.len() - checked.len();
+    if run.phase == Phase::Idle && open > 0 {
+        return Err(Violation::new(run, format!("{open} status queries never finished")));
+    }
+    Ok(())
 }
 
 fn check_query(run: &Run, machine: MachineId, query: &Query) -> Result<(), String> {
