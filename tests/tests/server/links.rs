@@ -410,3 +410,36 @@ fn post_fails_over_to_the_second_agent_on_the_same_remote_node() {
     c.respond(other, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
 }
+
+#[test]
+fn post_to_an_unreachable_path_route_fails_over_within_a_remote_node() {
+    let mut c = Cluster::new(&[1, 1]);
+    let [broken, healthy] = [c.agent(1, 0, "a"), c.agent(1, 0, "a")];
+    c.route_with(0, "a", 1, 2);
+    let unreachable =
+        StreamEvent::Reset(Reset { reason: Reason::RouteUnreachable, started: false });
+    // The calls stay open, so load balancing prefers the agent that refuses them.
+    for _ in 0..8 {
+        c.ask(0, 0, POST);
+        if !c.idle(broken) {
+            let (stream, _) = c.called(broken);
+            c.say(broken, stream, unreachable.clone());
+        }
+        assert!(c.idle(broken));
+        c.called(healthy);
+    }
+}
+
+#[test]
+fn path_route_of_the_only_remote_agent_is_used_as_soon_as_its_service_is_back() {
+    let mut c = Cluster::new(&[1, 1]);
+    let agent = c.agent(1, 0, "a");
+    let client = c.ask(0, 0, POST);
+    let (stream, _) = c.called(agent);
+    let reset = Reset { reason: Reason::RouteUnreachable, started: false };
+    c.say(agent, stream, StreamEvent::Reset(reset));
+    c.await_routes();
+    assert_eq!(status(&mut c, client), 502);
+    c.ask(0, 0, POST);
+    assert!(!c.idle(agent));
+}

@@ -5,6 +5,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::{Reason, Retry};
 use crate::basics::time::Instant;
+use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{FailedAttempt, Failure, HEADER, Target};
 
@@ -150,6 +151,20 @@ impl Call {
         let replayable =
             self.request_body.can_replay() && self.response_progress == ResponseProgress::None;
         live && harmless && left && replayable
+    }
+
+    /// Makes the call prefer other targets to those that have refused a similar call.
+    pub(crate) fn expect_refusals(&mut self, targets: impl Iterator<Item = Target>) {
+        let refusals = targets.map(|place| FailedAttempt { place, failure: Failure::Lost });
+        self.refusing_targets.extend(refusals);
+    }
+
+    /// Returns the request and the target of the current attempt, while a retry is possible. An
+    /// attempt to resume a connection is never retried by these rules.
+    pub(crate) fn attempt(&self) -> Option<(&RequestHead, Target)> {
+        let Stage::InFlight(target) = self.stage else { return None };
+        let (_, head) = self.retry_request.as_ref().filter(|_| !self.record.is_resumption)?;
+        Some((head, target))
     }
 
     /// If the call is being retried because a substitute was lost, returns the node that it

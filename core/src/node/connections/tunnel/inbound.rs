@@ -3,6 +3,7 @@
 use super::agent::AgentConnection;
 use super::deferred_resets::{DeferredResets, Sender};
 use super::handshake::{self, ServerHandshake};
+use super::route_refusals::RouteRefusals;
 use crate::basics::id::{ConnId, InstanceId, StreamId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::memory::{Buffer, BufferOwner};
@@ -40,6 +41,7 @@ pub(in crate::node) struct InboundLink {
     /// streams of their endpoint's tunnels, which limits their number.
     calls: StreamMap<Box<Call>>,
     deferred_resets: DeferredResets,
+    route_refusals: RouteRefusals,
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
@@ -71,6 +73,7 @@ impl InboundLink {
             stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
             calls: StreamMap::default(),
             deferred_resets: DeferredResets::new(),
+            route_refusals: RouteRefusals::default(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
@@ -278,6 +281,9 @@ impl InboundLink {
                 let window = self.admission.config.limits.window_bytes;
                 let mut call = Call::new(Caller::Node, end, false, window, record);
                 call.stats.endpoint = Some(endpoint.clone());
+                if !self.route_refusals.is_empty() {
+                    call.expect_refusals(self.route_refusals.tunnels(now, head.target()));
+                }
                 self.calls.insert(stream, Box::new(call));
                 self.with_call(stream, |call, call_actions| {
                     call.begin(now, endpoint, head, end, call_actions);
@@ -344,6 +350,11 @@ impl InboundLink {
 
     fn apply_reset(&mut self, stream: StreamId, (sender, reset): (Sender, Reset)) {
         let now = self.clock.now();
+        if reset.reason == Reason::RouteUnreachable
+            && let Some((head, tunnel)) = self.calls.get(stream).and_then(|call| call.attempt())
+        {
+            self.route_refusals.record(now, head.target(), tunnel);
+        }
         let event = StreamEvent::Reset(reset);
         self.with_call(stream, |call, call_actions| match sender {
             Sender::Caller => call.on_caller_event(now, event, call_actions),

@@ -32,6 +32,7 @@ mod handshake;
 pub(in crate::node) mod inbound;
 pub(in crate::node) mod outbound;
 mod registration;
+mod route_refusals;
 mod silence;
 mod streams;
 
