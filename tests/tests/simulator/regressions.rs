@@ -8,9 +8,10 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 6] = [
+const SLOW: [&str; 7] = [
     "close-with-a-full-send-buffer.yaml",
     "crash-dated-in-the-future.yaml",
+    "displaced-by-a-protection-that-had-ended.yaml",
     "link-dialed-under-packet-loss.yaml",
     "lost-refutation.yaml",
     "mutual-death.yaml",

@@ -188,6 +188,16 @@ impl Routing {
         self.review_precedence(cx, &key);
     }
 
+    /// Records such a change ahead of the changes that have arrived with it, without a review.
+    pub(super) fn record_peer_protection(
+        &mut self,
+        key: ShortKey,
+        node: InstanceId,
+        level: Option<Protection>,
+    ) {
+        self.precedence.on_peer_protection(key, node, level);
+    }
+
     /// Handles a change of the declaration that another node advertises for an endpoint.
     pub(super) fn on_peer_declaration(
         &mut self,

@@ -1,0 +1,94 @@
+# A route and the end of a protection arrived together, and a node displaced the only agent.
+seed: 410173
+shape:
+  nodes: 3
+  node-added-at: 0s
+  init: true
+  security-level: 3
+  workers: 1
+  agents: 2
+  tunnels: 2
+  retry-for: 0s
+  client-only-nodes: 0
+  shortcut-requests: 1000
+  endpoints: 2
+  clients: 3
+  lanes: 7
+  zones: 1
+  keys: true
+  tls: true
+  http2: false
+  health-checks: false
+  history: true
+  disk: true
+  clock-skew: 2s
+  tcp: false
+  tcp-ways: []
+  proxy-protocol: false
+  private: false
+  udp: false
+  forwarders: false
+  rules-every: 0s
+  quotas: {}
+  acme: true
+  ca-quirks: []
+  acme-renewal: false
+  token-lifetime: 0s
+  balancer: false
+  operator: true
+  cluster-queries: true
+  tenants: false
+  public-ports: false
+  login: false
+  retires-late: 3s
+  accept-every: 0s
+  drain-delay: 5s
+  grace-period: 1m
+  streams: 1024
+  window-bytes: 65536
+  outbox-bytes: 262144
+  memory-limit: 0
+  join: first
+  gossip-only: false
+  name-bytes: 0
+  remembered: 1day
+  mixed: false
+  production-order: true
+link:
+  latency: 20ms
+  jitter: 200us
+  zone-latency: 2ms
+  loss: 0.01
+  burst: 1
+  duplicate: 0.0
+  reorder: 0.0
+  corrupt: 0.0
+  mtu: 1400
+  rate: 0
+  queue: 262144
+  window: 0
+load:
+  requests: 360
+  late: 6
+  only: []
+  every: 316ms 666us 666ns
+  body-bytes: 200000
+  small: 0.94
+  kinds:
+  - client-aborts
+  - slow-reader
+  - pipelined
+  - half-close
+  - expects
+  - upgrade
+  - early
+  - interim
+  - service-cuts
+  - service-closes
+  - service-hangs
+  greedy-endpoints: 0
+  paused-endpoints: 0
+warm-up: 22s
+heal: 1m
+patience: 5m
+faults: []
