@@ -5,7 +5,7 @@ use super::routes::Destination;
 use super::{Excuse, KnownFailure, gossipers, restarted};
 use crate::case::{Member, Role};
 use crate::kernel::NEVER;
-use crate::run::{Instance, Run};
+use crate::run::{Exit, Instance, Run};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
@@ -84,7 +84,7 @@ impl Outage<'_> {
         let is_single = running.all(|node| restarted::is_single_server(self.run, node));
         let known = Excuse::Known(KnownFailure::LastRunningNode);
         (if is_single { Excuse::Unserved } else { known })
-            .when(self.has_gap(self.accepting_periods()))
+            .when(self.has_gap(self.accepting_periods(|_, node| node.started)))
     }
 
     /// Returns whether the deployment, the only agent or all `entries` have only just started.
@@ -92,13 +92,13 @@ impl Outage<'_> {
         let run = self.run;
         let start = self.period.start;
         let is_joining = |node: &&Instance| {
-            let latest = node.started + run.startup_time(Role::Node);
+            let latest = joinable_from(run, node) + run.startup_time(Role::Node);
             start < run.views.ready_at(node).map_or(latest, |ready| ready.min(latest))
         };
         // Agents back off while nothing accepts them.
         let backoff = Self { period: earlier(start, RECOVERY_MAX)..start, ..*self };
         start < Instant::ZERO + run.startup_time(Role::Node)
-            || backoff.has_gap(self.accepting_periods())
+            || backoff.has_gap(self.accepting_periods(joinable_from))
             || backoff.has_gap(self.balancer_periods())
             || self.has_gap(self.replica_periods(run.startup_time(Role::Agent)))
             || !entries.is_empty() && entries.iter().all(is_joining)
@@ -110,13 +110,17 @@ impl Outage<'_> {
         nodes.filter(|node| !node.foreign && self.run.case.shape.takes_agents(node.member))
     }
 
-    /// Iterates over the periods in which a node accepted agents. A single server accepts them until
-    /// it closes its ports, unless a load balancer has retired it.
-    fn accepting_periods(&self) -> impl Iterator<Item = Range<Instant>> {
+    /// Iterates over the periods in which a node accepted agents, from its `start`. A single server
+    /// accepts them until it closes its ports, unless a load balancer has retired it.
+    fn accepting_periods(
+        &self,
+        start: fn(&Run, &Instance) -> Instant,
+    ) -> impl Iterator<Item = Range<Instant>> {
         let run = self.run;
         self.nodes().map(move |node| {
             let is_direct = restarted::is_single_server(run, node) && !run.case.shape.balancer;
-            node.started..if is_direct { run.ports_closed_at(node) } else { node.stopped_at() }
+            let end = if is_direct { run.ports_closed_at(node) } else { node.stopped_at() };
+            start(run, node)..end
         })
     }
 
@@ -154,6 +158,24 @@ impl Outage<'_> {
         }
         covered <= self.period.end
     }
+}
+
+/// Returns from when a node can become ready. At level 3, a node that has left its cluster waits
+/// until a ready peer runs, or else all nodes do, as they must after `heal`.
+fn joinable_from(run: &Run, node: &Instance) -> Instant {
+    let nodes = || run.instances.of(Role::Node);
+    let has_left = nodes().any(|old| {
+        old.member == node.member && old.number < node.number && old.exit == Some(Exit::Drained)
+    });
+    if !has_left || !run.case.shape.is_level_three() || run.case.shape.nodes == 1 {
+        return node.started;
+    }
+    let peers = nodes().filter(|peer| peer.member != node.member);
+    let ready = peers.filter_map(|peer| {
+        let from = run.views.ready_at(peer)?.max(node.started);
+        peer.serves_until(from + run.startup_time(Role::Node)).then_some(from)
+    });
+    ready.fold(node.started.max(Instant::ZERO + run.case.heal.0), Instant::min)
 }
 
 fn lifetime(process: &Instance) -> Range<Instant> {
