@@ -1305,7 +1305,7 @@
   file: core/src/cluster/gossip/states.rs
   find: suspicion.age(self.now()) < self.settings.pace.probe
   replace: suspicion.age(self.now()) < Duration::ZERO
-  killed-by: { simulator: swarm --scenario ../found/return-from-a-partition.yaml --seeds 0..12 }
+  killed-by: { tests: [gossip::messages] }
 - name: node-exits-when-a-peer-dies
   file: core/src/node/control_plane/membership/cluster.rs
   find: events.push(Event::MemberChanged(member));
@@ -2659,15 +2659,25 @@
   find: "!adopt"
   replace: "(!adopt && false)"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
-- name: unchecked-call-needs-no-declaration
+- name: closed-endpoint-is-reported-as-open
   file: core/src/node/model/config.rs
   find: "&& !self.checks_every_client()"
   replace: "&& false"
+  killed-by: { tests: [server::level_three] }
+- name: unchecked-call-needs-no-declaration
+  file: core/src/node/connections/tunnel/registration.rs
+  find: Some(false) => {}
+  replace: Some(false) => return true,
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=3 }
 - name: side-effect-needs-no-confirmation
   file: core/src/node/api/management/access_review.rs
   find: "&& !tx.command.is_confirmed"
   replace: "&& false"
+  killed-by: { tests: [server::level_three] }
+- name: unchecked-call-needs-no-declaration
+  file: core/src/node/connections/tunnel/registration.rs
+  find: Some(false) => {}
+  replace: Some(false) => return true,
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=3 }
 - name: unmarked-call-reaches-an-undeclared-agent
   file: core/src/node/connections/tunnel/registration.rs
