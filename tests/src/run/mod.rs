@@ -292,11 +292,13 @@ impl Run {
             self.advance(REST / 2);
             self.send_all_queries();
             self.advance(REST / 2);
+            // A certificate is rightly a problem until the backoff after a failed validation ends.
+            self.await_certificates();
             self.request_final_problems();
         } else {
             self.advance(REST);
+            self.await_certificates();
         }
-        self.await_certificates();
         // A process detects undeliverable data only when TCP retransmission times out, so wait for
         // it.
         let latest = self.world.now() + RETRANSMIT_MAX;
