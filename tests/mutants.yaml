@@ -1311,6 +1311,16 @@
   find: events.push(Event::MemberChanged(member));
   replace: "events.push(if member.state == State::Dead { Event::DuplicateId } else { Event::MemberChanged(member) });"
   killed-by: { simulator: swarm --seeds 0..20 }
+- name: retry-returns-to-the-unreachable-path-route
+  file: core/src/node/connections/tunnel/inbound.rs
+  find: if !self.route_refusals.is_empty() {
+  replace: if self.route_refusals.is_empty() {
+  killed-by: { tests: [server::links] }
+- name: route-is-reviewed-with-its-predecessors-protection
+  file: core/src/node/control_plane/pumps.rs
+  find: self.routing.record_peer_protection(key.clone(), *node, *level);
+  replace: let _ = (key, node, level);
+  killed-by: { tests: [server::precedence] }
 - name: silence-is-not-gossiped
   file: core/src/node/control_plane/routing/table.rs
   find: has_silent.then_some(responsive)
@@ -2665,19 +2675,14 @@
   replace: "&& false"
   killed-by: { tests: [server::level_three] }
 - name: unchecked-call-needs-no-declaration
-  file: core/src/node/connections/tunnel/registration.rs
-  find: Some(false) => {}
-  replace: Some(false) => return true,
+  file: core/src/protocols/checked.rs
+  find: 'if is_checked { b"1" } else { b"0" }'
+  replace: 'if is_checked { b"1" } else { b"1" }'
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=3 }
 - name: side-effect-needs-no-confirmation
   file: core/src/node/api/management/access_review.rs
   find: "&& !tx.command.is_confirmed"
   replace: "&& false"
-  killed-by: { tests: [server::level_three] }
-- name: unchecked-call-needs-no-declaration
-  file: core/src/node/connections/tunnel/registration.rs
-  find: Some(false) => {}
-  replace: Some(false) => return true,
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 --set shape.security-level=3 }
 - name: unmarked-call-reaches-an-undeclared-agent
   file: core/src/node/connections/tunnel/registration.rs

@@ -150,6 +150,20 @@ fn displaced_tunnel_stays_on_standby_unless_it_started_there() {
 }
 
 #[test]
+fn protection_that_has_ended_on_another_node_displaces_no_agent() {
+    let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+    let protected = online(&mut cluster.nodes[1], 0, "password");
+    cluster.pass(SECOND);
+    // Gossip sends the loss of the route at once, and the two later changes in one batch.
+    cluster.nodes[1].lose(protected.at);
+    cluster.settle();
+    reporting(&mut cluster.nodes[0], "yield", ("X-Pico-Standby", "final"));
+    online(&mut cluster.nodes[1], 0, "yield");
+    cluster.pass(SECOND);
+    assert_eq!(cluster.nodes[0].node.routes().get(&"a".parse().unwrap()).len(), 2);
+}
+
+#[test]
 fn filter_displaces_only_an_agent_that_states_no_restrictions() {
     for (filter, other_protection, other_filter, yields) in [
         ("0", "yield", "1", true),

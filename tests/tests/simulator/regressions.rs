@@ -8,11 +8,10 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 8] = [
+const SLOW: [&str; 7] = [
     "certificate-in-backoff-at-rest.yaml",
     "close-with-a-full-send-buffer.yaml",
     "crash-dated-in-the-future.yaml",
-    "displaced-by-a-protection-that-had-ended.yaml",
     "link-dialed-under-packet-loss.yaml",
     "lost-refutation.yaml",
     "mutual-death.yaml",

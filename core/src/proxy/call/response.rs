@@ -35,7 +35,8 @@ impl Call {
                 if let Some(credit) = &mut self.relay_credit {
                     credit.on_granted(more);
                     // A relay keeps no copy of the body, so any retry is now up to the entry node.
-                    self.retry_request = None;
+                    // Only the search for a resumable connection would ignore that.
+                    self.retry_request.take_if(|_| self.record.is_resumption);
                 } else if extra > 0 {
                     out.push_back(Action::ToCaller(StreamEvent::Credit(extra)));
                 }

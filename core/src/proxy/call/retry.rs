@@ -159,8 +159,8 @@ impl Call {
         self.refusing_targets.extend(refusals);
     }
 
-    /// Returns the request and the target of the current attempt, while a retry is possible. An
-    /// attempt to resume a connection is never retried by these rules.
+    /// Returns the request and the target of the current attempt, until its response starts. An
+    /// attempt to resume a connection has neither a path nor a route.
     pub(crate) fn attempt(&self) -> Option<(&RequestHead, Target)> {
         let Stage::InFlight(target) = self.stage else { return None };
         let (_, head) = self.retry_request.as_ref().filter(|_| !self.record.is_resumption)?;
