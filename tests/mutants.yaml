@@ -1321,6 +1321,11 @@
   find: self.routing.record_peer_protection(key.clone(), *node, *level);
   replace: let _ = (key, node, level);
   killed-by: { tests: [server::precedence] }
+- name: deleted-tenants-site-loses-its-rules-before-its-tunnels
+  file: core/src/node/worker/router/closing.rs
+  find: now < closing.expires
+  replace: now > closing.expires
+  killed-by: { tests: [server::credentials] }
 - name: silence-is-not-gossiped
   file: core/src/node/control_plane/routing/table.rs
   find: has_silent.then_some(responsive)

@@ -512,6 +512,23 @@ fn latest_deletion_of_a_tenant_applies_after_a_partition() {
 }
 
 #[test]
+fn deleted_tenants_endpoint_is_not_forwarded_to_a_node_that_still_serves_it() {
+    let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+    let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();
+    cluster.nodes[0]
+        .write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
+    cluster.route(0, "acme-web", 1);
+    assert_eq!(cluster.request(0, "DELETE /tenants/acme").0, 200);
+    let request = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: acme-web\r\n\r\n";
+    cluster.asks(1, request);
+    assert_eq!(cluster.dials, 0);
+    // By now, the route belongs to another agent that may use the name.
+    cluster.pass(SECOND * 11);
+    cluster.asks(1, request);
+    assert_eq!(cluster.dials, 1);
+}
+
+#[test]
 fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_without_objects() {
     let mut cluster = Cluster::with_clocks(&[-600, 0, 0], |_| {});
     let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();

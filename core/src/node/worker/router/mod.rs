@@ -4,6 +4,7 @@
 //! here. [`usability`] answers how usable each target is. [`Router::choose`] uses that answer for
 //! ordinary calls, for resumptions and in the search for a UDP session.
 
+mod closing;
 mod health;
 mod nodes;
 mod outcome;
@@ -22,12 +23,14 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Rng;
 use crate::basics::time::Instant;
+use crate::cluster::management::Registry;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
     EjectionChange, FailedAttempt, HEADER, LoadTag, Loads, NodeDistances, PeerHealth, Peers,
     Protocol, RouteKey, Routes, Target,
 };
+use closing::ClosingEndpoints;
 use health::{Health, WatchedChoice};
 use nodes::Nodes;
 use pings::{Ping, Pings};
@@ -43,6 +46,7 @@ pub(super) struct Router {
     loads: Loads,
     health: Health,
     pings: Pings,
+    closing: ClosingEndpoints,
     returning_clients: ReturningClients,
 }
 
@@ -107,6 +111,7 @@ impl Router {
             loads: Loads::new(),
             health: Health::default(),
             pings: Pings::default(),
+            closing: ClosingEndpoints::default(),
             returning_clients: ReturningClients::new(now),
         }
     }
@@ -124,6 +129,9 @@ impl Router {
     ) -> Decision {
         self.loads.expire(now);
         let Attempt { is_forwarded, has_waited, .. } = attempt;
+        if !is_forwarded && self.closing.contains(now, &pending.endpoint) {
+            return Decision::new(Verdict::NoUpstream);
+        }
         let agents = self.routes.availability(&pending.endpoint);
         let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, agents };
         let selection = Selection { routes: &self.routes, signals };
@@ -229,7 +237,18 @@ impl Router {
     }
 
     pub(super) fn set_routes(&mut self, routes: Arc<Routes>) {
+        self.closing.on_routes_changed(&routes);
         self.routes = routes;
+    }
+
+    /// Stops forwarding calls to the tunnels of tenants that were deleted between two registries.
+    pub(super) fn block_deleted_tenants(
+        &mut self,
+        now: Instant,
+        before: &Registry,
+        after: &Registry,
+    ) {
+        self.closing.add(now, &self.routes, before, after);
     }
 
     pub(super) fn set_peers(&mut self, peers: Arc<Peers>) {
