@@ -18,7 +18,8 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
                 if count > 0 {
                     run.verdicts.judge();
                 }
-                if count > HANDSHAKES && instance.stop_requested.is_none() {
+                // Only a case with TLS lowers the drivers' limit, which also covers prefaces.
+                if run.case.shape.tls && count > HANDSHAKES && instance.stop_requested.is_none() {
                     let detail = format!("{count} handshakes are in progress on the {port:?} port");
                     return Err(Violation::new(run, detail).by(*machine));
                 }

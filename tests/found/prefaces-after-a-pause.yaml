@@ -1,0 +1,87 @@
+# A node without TLS resumed with many prefaces, and the checker applied the limit of TLS cases.
+seed: 601717
+shape:
+  nodes: 2
+  node-added-at: 0s
+  init: false
+  security-level: 2
+  workers: 1
+  agents: 2
+  tunnels: 1
+  retry-for: 0s
+  client-only-nodes: 0
+  shortcut-requests: 3
+  endpoints: 2
+  clients: 2
+  lanes: 16
+  zones: 1
+  keys: false
+  tls: false
+  http2: false
+  health-checks: false
+  history: true
+  disk: false
+  clock-skew: 0s
+  tcp: false
+  tcp-ways: []
+  proxy-protocol: false
+  private: false
+  udp: false
+  forwarders: false
+  rules-every: 1h
+  quotas: {}
+  acme: false
+  ca-quirks: []
+  acme-renewal: false
+  token-lifetime: 0s
+  balancer: false
+  operator: true
+  cluster-queries: true
+  tenants: false
+  public-ports: false
+  login: false
+  retires-late: 3s
+  accept-every: 0s
+  drain-delay: 0s
+  grace-period: 1m
+  streams: 1024
+  window-bytes: 65536
+  outbox-bytes: 262144
+  memory-limit: 0
+  join: first
+  gossip-only: false
+  name-bytes: 0
+  remembered: 1day
+  mixed: false
+  production-order: false
+link:
+  latency: 500us
+  jitter: 500us
+  zone-latency: 2ms
+  loss: 0.0
+  burst: 1
+  duplicate: 0.0
+  reorder: 0.0
+  corrupt: 0.0
+  mtu: 1400
+  rate: 0
+  queue: 262144
+  window: 0
+load:
+  requests: 160
+  late: 6
+  only: []
+  every: 687ms 500us
+  body-bytes: 200
+  small: 0.0
+  kinds: []
+  greedy-endpoints: 0
+  paused-endpoints: 0
+warm-up: 5s
+heal: 1m
+patience: 5m
+faults:
+- fault: pause
+  who: node-0
+  at: 7s
+  lasts: 53s
