@@ -77,6 +77,7 @@ pub(super) fn check_some(
 fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
     let FinishedRequest { machine, record, plan, path } = request;
     let is_disrupted = || path.excuse(run, request.failure(run)).is_some();
+    let is_accepted = || run.world.net().history().other_end((*machine, record.conn)).is_some();
     match &record.outcome {
         Outcome::Complete { .. } => true,
         Outcome::Error { status: 503, code } if code == crate::actors::SICK => is_disrupted(),
@@ -93,6 +94,8 @@ fn is_clean(run: &Run, request: &FinishedRequest<'_>) -> bool {
         Outcome::Unreachable => is_disrupted(),
         // An HTTP/2 client keeps reconnecting to a load balancer without nodes.
         Outcome::Silence if record.to.is_none() => is_disrupted(),
+        // The host has died during the TCP handshake, so no process has ever had the connection.
+        Outcome::Silence if !is_accepted() && is_disrupted() => true,
         // A client can time out only if Pico had no way to notify it.
         Outcome::Silence => {
             let mut conns = record.tried.iter().chain([&record.conn]);
