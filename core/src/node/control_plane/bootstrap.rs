@@ -19,10 +19,7 @@ pub(super) struct Bootstrap {
     peers: BTreeMap<InstanceId, BootstrapStage>,
     /// Whether the node has managed objects at all, and so advertises its stage.
     has_management: bool,
-    /// Whether the node admits nobody without the cluster's rules.
-    requires_rules: bool,
-    /// Whether the node stops trusting its records when it leaves a running cluster.
-    expires_records: bool,
+    level: SecurityLevel,
     /// Whether the previous run has left a running cluster.
     has_left: bool,
 }
@@ -47,8 +44,7 @@ impl Bootstrap {
             advertised: None,
             peers: BTreeMap::new(),
             has_management: config.management,
-            requires_rules: config.security_level >= SecurityLevel::Two,
-            expires_records: config.security_level >= SecurityLevel::Three,
+            level: config.security_level,
             has_left: config.storage.as_ref().is_some_and(StoredState::has_left),
         }
     }
@@ -56,7 +52,10 @@ impl Bootstrap {
     /// Marks the storage as outdated, unless this is the last node to leave. The others confirm
     /// changes without a node that has left, so its rules may admit clients that they refuse.
     pub(super) fn on_leaving(&self, membership: &Membership, records: &mut records::Machine) {
-        if self.expires_records && self.is_established() && !membership.peers().is_empty() {
+        if self.level >= SecurityLevel::Three
+            && self.is_established()
+            && !membership.peers().is_empty()
+        {
             // If the records are full, the next run trusts them, as it does after a crash.
             _ = records.put(Kind::LOCAL, INCOMPLETE_KEY, LEFT_VALUE, NEVER_EXPIRES);
         }
@@ -130,7 +129,7 @@ impl Bootstrap {
 
     /// Returns whether the node must admit nobody, because it may lack the cluster's rules.
     pub(super) fn awaits_rules(&self) -> bool {
-        self.requires_rules && !self.is_established()
+        self.level >= SecurityLevel::Two && !self.is_established()
     }
 
     /// Explains why a serving node may lack the cluster's rules, unless it has them or is copying

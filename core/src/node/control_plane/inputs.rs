@@ -236,7 +236,7 @@ impl ControlPlane {
             }
             DirectoryEntry::Declaration(key, declaration) => {
                 self.update_routing(|routing, cx| {
-                    routing.on_peer_declaration(cx, key, node, declaration)
+                    routing.on_peer_declaration(cx, key, node, declaration);
                 });
             }
             DirectoryEntry::PlainName(tenant, name, is_set) => {

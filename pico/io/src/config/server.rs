@@ -102,8 +102,8 @@ pub struct Server {
     /// Those of the warnings that are errors at security level 2.
     #[doc(hidden)]
     pub ignored_guards: Vec<String>,
-    /// Whether the configuration has the key `security-level`.
-    pub(crate) states_security_level: bool,
+    /// The security level, unless the configuration leaves it to the default.
+    pub(crate) stated_security_level: Option<SecurityLevel>,
     /// A hash of each key's value, to detect changes of the configuration file.
     pub(crate) value_hashes: BTreeMap<&'static str, u64>,
     auth: Auth,
@@ -174,7 +174,8 @@ impl Server {
             server.ignored_guards.push(guard.message.clone());
         }
         errors.finish()?;
-        server.states_security_level = layers.is_given("security-level");
+        server.stated_security_level =
+            layers.is_given("security-level").then_some(server.options.security_level);
         server.value_warnings = layers.warnings();
         server.value_hashes = KEYS.hash_values(&layers);
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
@@ -358,7 +359,7 @@ impl Default for Server {
             udp_ports: Vec::new(),
             value_warnings: Vec::new(),
             ignored_guards: Vec::new(),
-            states_security_level: false,
+            stated_security_level: None,
             value_hashes: BTreeMap::new(),
             auth: Auth::default(),
             raw_login: login::RawSettings::default(),

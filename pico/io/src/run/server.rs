@@ -146,7 +146,7 @@ impl Plan {
         let state = server.state_dir.as_deref().map(StateDir::open).transpose();
         let state = state.map_err(|why| Refusal(format!("state-dir: {why}")))?;
         let records = state.as_ref().map_or(&[][..], |(_, records)| records);
-        if !server.states_security_level && StoredState::had_level_three(records) {
+        if server.stated_security_level.is_none() && StoredState::had_level_three(records) {
             return Err(Refusal(LEVEL_OMITTED_MESSAGE.into()).into());
         }
         // Write the revocations file now, so that an unwritable file fails at startup and not at
