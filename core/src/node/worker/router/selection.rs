@@ -96,7 +96,7 @@ impl Selection<'_> {
             refused_at.retain(|refused| refused.failure != Failure::Stale);
             found = find(&refused_at);
         }
-        if found.is_none() && tried.is_none() && !refused_at.is_empty() {
+        if found.is_none() && tried.is_none() && refusals == 0 && !refused_at.is_empty() {
             // Only similar calls were refused, and the service may be back.
             found = find(&[]);
         }
