@@ -55,6 +55,11 @@ pub mod certificates {
     };
 }
 
+/// The matching of paths in access rules.
+pub mod paths {
+    pub use crate::access::endpoints::protected_paths::ProtectedPaths;
+}
+
 /// The responses to ACME challenges.
 pub mod challenges {
     pub use crate::cluster::challenges::{

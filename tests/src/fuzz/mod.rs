@@ -21,6 +21,7 @@ mod invite;
 mod link;
 mod login;
 mod management;
+mod paths;
 mod prefaces;
 mod records;
 mod resume;
@@ -104,10 +105,11 @@ pub fn dns(data: &[u8]) {
     dns::query(data);
 }
 
-/// Fuzzes the selection of a request's endpoint, and the check of its private link.
+/// Fuzzes the selection of a request's endpoint, and the checks of its private link and its path.
 pub fn endpoint(data: &[u8]) {
     endpoint::name(data);
     link::request(data);
+    paths::protected(data);
 }
 
 /// Fuzzes the gossip state machine of one node.

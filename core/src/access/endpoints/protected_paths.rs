@@ -18,7 +18,8 @@ pub struct ProtectedPaths {
 }
 
 impl ProtectedPaths {
-    pub(super) fn new(patterns: Vec<PathPattern>) -> Self {
+    /// Creates the list of the paths that match any of the `patterns`.
+    pub fn new(patterns: Vec<PathPattern>) -> Self {
         let mut prefixes: Vec<_> = patterns.iter().map(protected_prefix).collect();
         let directories = prefixes.iter().filter_map(|path| directory_of_index(path)).collect();
         let aliases: Vec<_> = prefixes.iter().filter_map(|path| html_alias(path)).collect();
@@ -37,7 +38,7 @@ impl ProtectedPaths {
 
     /// Returns whether no common server reads the path of a request as a protected path.
     #[inline]
-    pub(crate) fn excludes(&self, head: &RequestHead) -> bool {
+    pub fn excludes(&self, head: &RequestHead) -> bool {
         self.is_partial() && paths::path_of(head).is_some_and(|path| !self.may_include(path))
     }
 
