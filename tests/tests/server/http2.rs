@@ -8,6 +8,7 @@ use pico_core::head::RequestHead;
 use pico_core::host::{Host as _, Port};
 use pico_core::http2::PREFACE;
 use pico_core::log_event::LogEvent;
+use pico_core::rpc::StreamEvent;
 use std::time::Duration;
 
 type List<'a> = &'a [(&'a str, &'a str)];
@@ -186,4 +187,45 @@ fn password_in_the_target_of_a_rejected_request_is_not_logged() {
         let logged = format!("{:?}", rig.log_events);
         assert!(!logged.contains("hunter2"), "{logged}");
     }
+}
+
+/// Uploads for ten round trips as fast as the windows allow. Returns the number of bytes.
+fn upload(round_trip: Duration, is_service_reading: bool) -> usize {
+    let (mut rig, mut agent, client) = connect();
+    rig.pass(round_trip);
+    rig.receive(client, &[frame(4, 1, 0, &[]), request(1, "POST", &[], false)].concat());
+    rig.pass(Duration::from_millis(250));
+    let (stream, _) = agent.called(&mut rig);
+    let mut window = 65_535;
+    let mut sent = 0;
+    for _ in 0..10 {
+        while window > 0 && sent < 8 << 20 {
+            let count = window.min(16_384);
+            rig.receive(client, &data(&vec![0; count], false));
+            window -= count;
+            sent += count;
+            if is_service_reading {
+                agent.heard(&mut rig, stream);
+                agent.say(&mut rig, stream, StreamEvent::Credit(count));
+            }
+        }
+        rig.pass(round_trip);
+        let mut frames = &rig.bytes(client)[..];
+        while let Some((header, rest)) = frames.split_first_chunk::<9>() {
+            let (payload, rest) =
+                rest.split_at(usize::from(u16::from_be_bytes([header[1], header[2]])));
+            if header[3] == 8 && header[8] == 1 {
+                window += usize::try_from(u32::from_be_bytes(payload.try_into().unwrap())).unwrap();
+            }
+            frames = rest;
+        }
+    }
+    sent
+}
+
+#[test]
+fn window_of_an_upload_grows_for_a_distant_client_unless_the_service_is_slow() {
+    let round_trip = Duration::from_millis(100);
+    assert!(upload(round_trip, true) >= 8 << 20);
+    assert!(upload(round_trip, false) < 2 << 20);
 }

@@ -13,6 +13,7 @@ use super::frame::{self, ErrorCode, Kind};
 use super::hpack::Decoder;
 use super::liveness::{LivenessState, UNRESPONSIVE_TIMEOUT};
 use super::pending_resets::PendingResets;
+use super::read_ahead::{Conditions, RoundTrip};
 use super::receiving::{PartialHeaderBlock, ReadState};
 use super::section::{ParseError, SHORT_BODY_CAUSE, Section};
 use super::sending::Sender;
@@ -53,6 +54,7 @@ pub(super) struct Connection<A> {
     pub(super) head_size_hint: (usize, usize),
     /// The number of SETTINGS frames that the peer has not acknowledged yet.
     pub(super) unacked_settings: u32,
+    pub(super) round_trip: RoundTrip,
     pub(super) pending_resets: PendingResets,
     /// Whether a frame or header block has arrived since the timers were last updated.
     pub(super) has_progressed: bool,
@@ -114,6 +116,7 @@ impl<A: CommonAction> Connection<A> {
             decoder: Decoder::default(),
             head_size_hint: (0, 0),
             unacked_settings: 0,
+            round_trip: RoundTrip::SentAt(now),
             pending_resets: PendingResets::new(),
             has_progressed: false,
             sender: Sender::new(),
@@ -177,9 +180,15 @@ impl<A: CommonAction> Connection<A> {
     /// Sends `WINDOW_UPDATE` for a stream if its window should grow. Call this only between frames,
     /// so that the output does not depend on how the input was split across reads.
     pub(super) fn send_window_update(&mut self, id: StreamId) {
-        let least = self.initial_receive_window();
-        let more =
-            self.streams.get_mut(&id).map_or(0, |stream| stream.incoming.take_window_update(least));
+        let now = self.clock.now();
+        let conditions = Conditions {
+            now,
+            round_trip: self.round_trip.estimate(now),
+            initial_window: self.initial_receive_window(),
+            window_max: self.limits.window_bytes_max,
+        };
+        let stream = self.streams.get_mut(&id);
+        let more = stream.map_or(0, |stream| stream.incoming.take_window_update(conditions));
         if more > 0 {
             let out = &mut self.sender.outbox;
             frame::put(out, Kind::WindowUpdate, 0, id, &more.to_be_bytes());

@@ -6,6 +6,7 @@ use super::actions::CommonAction;
 use super::connection::{Connection, SMALL_WINDOW_INCREMENT, Side};
 use super::ending::{Lifecycle, SHUTDOWN_PING_PAYLOAD};
 use super::frame::{self, ACK, ErrorCode, FrameHeader, Kind, U31_MAX};
+use super::read_ahead::RoundTrip;
 use super::settings;
 use core::time::Duration;
 
@@ -78,6 +79,7 @@ impl<A: CommonAction> Connection<A> {
             return self.charge_frame_budget();
         };
         self.unacked_settings = left;
+        self.round_trip = RoundTrip::Measured(self.round_trip.estimate(self.clock.now()));
         if left == 0 && self.pending_resets.is_batch_full() {
             self.pending_resets.on_batch_ack();
             self.send_pending_resets();

@@ -2,8 +2,10 @@
 
 use super::connection::INITIAL_WINDOW;
 use super::frame::{ErrorCode, PAYLOAD_MAX, U31_MAX};
+use super::read_ahead::{Conditions, ReadAhead};
 use crate::basics::outbox::{COPY_MAX, enqueue_body_chunk, split_front};
 use crate::basics::prelude::*;
+use crate::basics::varint::to_u64;
 use crate::protocols::head::Fields;
 
 /// The lifecycle state of a body.
@@ -37,6 +39,7 @@ pub(super) struct IncomingBody {
     paused: bool,
     /// Whether further data is discarded.
     is_discarding: bool,
+    read_ahead: Option<Box<ReadAhead>>,
 }
 
 /// A piece of a body, or the trailers that end it.
@@ -150,6 +153,9 @@ impl IncomingBody {
             return None;
         }
         self.credit -= count;
+        if let Some(read_ahead) = &mut self.read_ahead {
+            read_ahead.on_delivered(count);
+        }
         let bytes = split_front(&mut self.buffer, count);
         if !self.buffer.is_empty() {
             return (count > 0).then_some(BodyPart::Data(bytes, false));
@@ -168,17 +174,34 @@ impl IncomingBody {
         }
     }
 
+    /// Returns whether the body may exceed a window of `initial_window` bytes, and has no read-ahead
+    /// yet.
+    pub(super) fn needs_read_ahead(&self, initial_window: usize) -> bool {
+        self.read_ahead.is_none()
+            && self.is_open()
+            && self.remaining.is_none_or(|remaining| remaining > to_u64(initial_window))
+    }
+
+    pub(super) fn set_read_ahead(&mut self, read_ahead: ReadAhead) {
+        self.read_ahead = Some(Box::new(read_ahead));
+    }
+
     /// Grows the receive window and returns the increment for `WINDOW_UPDATE`, or 0 if the
     /// increment is too small to be worth a frame. The window plus the buffered data should equal
-    /// the consumer's credit, or the minimum `least` if that is larger.
-    pub(super) fn take_window_update(&mut self, least: usize) -> u32 {
+    /// the consumer's credit, or the initial window plus the read-ahead if that is larger.
+    pub(super) fn take_window_update(&mut self, conditions: Conditions) -> u32 {
         if !self.is_open() || self.is_discarding {
             return 0;
         }
+        let mut least = conditions.initial_window;
+        if let Some(read_ahead) = &mut self.read_ahead {
+            read_ahead.tune(conditions, self.buffer.len());
+            least += read_ahead.bytes();
+        }
         let most = usize::try_from(U31_MAX).unwrap_or(usize::MAX);
-        let wanted = self.credit.clamp(least, most.max(least)).saturating_sub(self.buffer.len());
+        let wanted = self.credit.max(least).min(most).saturating_sub(self.buffer.len());
         let more = wanted.saturating_sub(self.window);
-        if more < least / 2 {
+        if more < conditions.initial_window / 2 {
             return 0;
         }
         self.window += more;

@@ -20,6 +20,7 @@ mod frame;
 mod hpack;
 mod liveness;
 mod pending_resets;
+mod read_ahead;
 mod receiving;
 mod section;
 mod sending;

@@ -26,12 +26,14 @@ use super::StreamId;
 use super::connection::{Connection, Side};
 use super::flow::{BufferedBody, IncomingBody};
 use super::frame::ErrorCode;
+use super::read_ahead::ReadAhead;
 use super::receiving::Event;
 use super::section::{ParseError, ParsedRequest, Section};
 use super::settings;
 use super::stream::{Timeout, Upgrade};
 use super::violation::Violation;
 use crate::basics::limits::Limits;
+use crate::basics::memory::Growth;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -208,6 +210,18 @@ impl Machine {
         self.conn.clock.advance(now);
         self.conn.set_duplex(stream, duplex);
         self.conn.advance(Activity::NoProgress);
+    }
+
+    /// Lets the receive window of a long request body grow for the client's round trip, within the
+    /// reservation that `growth` creates. Repeating the call has no effect.
+    pub(crate) fn tune_window(&mut self, stream: StreamId, growth: impl FnOnce() -> Growth) {
+        let initial_window = self.conn.initial_receive_window();
+        let now = self.conn.clock.now();
+        if let Some(stream) = self.conn.streams.get_mut(&stream)
+            && stream.incoming.needs_read_ahead(initial_window)
+        {
+            stream.incoming.set_read_ahead(ReadAhead::new(now, growth()));
+        }
     }
 
     /// Returns how much of a request's body is buffered, before any credit is granted for it.

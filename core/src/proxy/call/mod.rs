@@ -22,7 +22,7 @@ pub(crate) use unsent_body::UnsentBody;
 
 use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::basics::id::InstanceId;
-use crate::basics::memory::{Account, Buffer, BufferOwner};
+use crate::basics::memory::{Account, Buffer, BufferOwner, Growth};
 use crate::basics::prelude::*;
 use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
@@ -384,8 +384,12 @@ impl Call {
     }
 
     /// Takes the rest of the request body if the client has completed its part of the exchange, but
-    /// the service has yet to read that rest. The remainder takes over the call's target.
-    pub(crate) fn take_unsent_body(&mut self) -> Option<UnsentBody> {
+    /// the service has yet to read that rest. The remainder takes over the call's target, and
+    /// reserves its memory in the result of `new_growth`.
+    pub(crate) fn take_unsent_body(
+        &mut self,
+        new_growth: impl FnOnce(&Self) -> Growth,
+    ) -> Option<UnsentBody> {
         let Stage::InFlight(target) = self.stage else { return None };
         let is_complete =
             self.response_progress == ResponseProgress::Ended && self.request_body.has_ended();
@@ -395,6 +399,7 @@ impl Call {
                 target,
                 self.load_tag,
                 core::mem::replace(&mut self.request_body, Body::new(true, None)),
+                new_growth(self),
             )
         })
     }

@@ -1,6 +1,7 @@
 //! The rest of a request body whose client has already finished its exchange.
 
 use super::Body;
+use crate::basics::memory::Growth;
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{LoadTag, Target};
 
@@ -16,11 +17,14 @@ pub(crate) struct UnsentBody {
     load_tag: LoadTag,
     body: Body,
     is_reset: bool,
+    /// Replaces the reservation of the stream's window, which has ended with the stream.
+    _reservation: Growth,
 }
 
 impl UnsentBody {
-    pub(super) const fn new(target: Target, load_tag: LoadTag, body: Body) -> Self {
-        Self { target, load_tag, body, is_reset: false }
+    pub(super) fn new(target: Target, load_tag: LoadTag, body: Body, mut growth: Growth) -> Self {
+        growth.set(body.queued_bytes());
+        Self { target, load_tag, body, is_reset: false, _reservation: growth }
     }
 
     /// Handles a stream event from the callee, which has nothing left to send but credit or a reset.

@@ -14,7 +14,7 @@ mod tokens;
 
 use super::Client;
 use super::vary::Vary;
-use crate::basics::memory::Buffer;
+use crate::basics::memory::{Buffer, Growth};
 use crate::basics::prelude::*;
 use crate::basics::reason::{Blame, Reason};
 use crate::basics::time::Instant;
@@ -130,6 +130,11 @@ impl Exchange {
         }
     }
 
+    /// Creates an empty reservation in the memory account of the request's endpoint.
+    pub(super) fn new_growth(&self, client: &Client) -> Growth {
+        new_growth(self.request.call.as_deref(), client)
+    }
+
     /// Returns the call in flight, if any.
     pub(super) fn call_mut(&mut self) -> Option<&mut Call> {
         self.request.call.as_deref_mut()
@@ -224,7 +229,7 @@ impl Exchange {
         self.cached_token = token.filter(|token| token.is_current());
         let Some(mut call) = call else { return };
         if call.record.reason.is_none()
-            && let Some(remainder) = call.take_unsent_body()
+            && let Some(remainder) = call.take_unsent_body(|call| new_growth(Some(call), client))
         {
             client.detach_body(self.serial, remainder);
         }
@@ -241,4 +246,10 @@ impl Exchange {
             client.actions.push_back(Action::log(LogEvent::Request(request)));
         }
     }
+}
+
+fn new_growth(call: Option<&Call>, client: &Client) -> Growth {
+    let endpoint = call.and_then(|call| call.stats.endpoint.as_ref());
+    let account = endpoint.map(|key| client.admission.snapshot.registry.memory_account(&key.id));
+    Growth::new(&client.config.memory, account.unwrap_or_default())
 }

@@ -211,7 +211,10 @@ impl Http2Connection {
                 }
                 StreamEvent::Data { bytes, end } => http2::Input::Data { stream, bytes, end },
                 StreamEvent::Trailers(fields) => http2::Input::Trailers(stream, fields),
-                StreamEvent::Credit(more) => http2::Input::Credit(stream, more),
+                StreamEvent::Credit(more) => {
+                    self.http.tune_window(stream, || exchange.new_growth(client));
+                    http2::Input::Credit(stream, more)
+                }
                 StreamEvent::Reset(_) => http2::Input::Abort(stream),
                 // Requests are never sent to a client.
                 StreamEvent::Request { .. } => continue,
