@@ -2,7 +2,7 @@
 
 use super::answered::check_some;
 use super::requests::FinishedRequest;
-use super::{Cursor, Excuse, KnownFailure, Violation};
+use super::{Cursor, Excuse, Violation};
 use crate::actors::Outcome;
 use crate::run::Run;
 
@@ -30,10 +30,7 @@ pub(super) fn excuse(run: &Run, request: &FinishedRequest<'_>) -> Option<Excuse>
     let is_overloaded = matches!(&request.record.outcome,
         Outcome::Error { status: 503, code } if code == "overloaded" || code.is_empty());
     if !run.case.load.has_paused_downloads(request.plan.endpoint) {
-        // The vendor's first tenant owns all endpoints of the load.
-        let shares_memory =
-            shape.tenants && shape.memory_limit > 0 && run.case.load.paused_endpoints > 0;
-        return Excuse::Known(KnownFailure::TenantFairness).when(shares_memory && is_overloaded);
+        return None;
     }
     // The downloads can occupy all streams of their tunnels.
     if is_overloaded {

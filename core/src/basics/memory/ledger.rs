@@ -272,7 +272,7 @@ mod tests {
         }
 
         fn hold(&mut self, conn: usize, tenant: &str, bytes: usize) {
-            let account = Some(Account::for_party(tenant.as_bytes()));
+            let account = Some(account(tenant));
             let buffer = Buffer { owner: BufferOwner::Call(1), account, bytes, progress: 0 };
             self.buffers.insert(conn, buffer);
             self.ledger.on_changed(self.now, conn);
@@ -304,8 +304,14 @@ mod tests {
         }
     }
 
-    fn refuses(budget: &MemoryBudget, tenant: &str) -> bool {
-        budget.refuses(|| Account::for_party(tenant.as_bytes()))
+    /// Returns the account of a tenant, or of an endpoint such as `alice-shop`.
+    fn account(name: &str) -> Account {
+        let tenant = name.split('-').next().unwrap();
+        Account::for_party(tenant.as_bytes()).with_endpoint(name.as_bytes())
+    }
+
+    fn refuses(budget: &MemoryBudget, name: &str) -> bool {
+        budget.refuses(|| account(name))
     }
 
     fn budget() -> MemoryBudget {
@@ -350,6 +356,27 @@ mod tests {
         worker.hold(4, "alice", 100 * KIB);
         assert_eq!(worker.run(0, &[1, 2, 3, 4]), [2]);
         assert!(!refuses(&budget, "alice"));
+    }
+
+    #[test]
+    fn modest_endpoint_is_spared_beside_its_tenants_greedy_one() {
+        let budget = budget();
+        let mut worker = Worker::new(&budget);
+        worker.hold(0, "alice-shop", 200 * KIB);
+        (1..=7).for_each(|conn| worker.hold(conn, "alice-video", 105 * KIB));
+        assert_eq!(worker.run(0, &[]), [0; 0]);
+        assert!(refuses(&budget, "alice-video") && !refuses(&budget, "alice-shop"));
+        let reset = worker.run(60, &[]);
+        assert!(!reset.is_empty() && !reset.contains(&0), "{reset:?}");
+    }
+
+    #[test]
+    fn tenant_cannot_exceed_the_budget_with_many_endpoints() {
+        let budget = budget();
+        let mut worker = Worker::new(&budget);
+        (0..2000).for_each(|conn| worker.hold(conn, &format!("alice-{conn}"), KIB + conn));
+        worker.run(60, &[]);
+        assert!(budget.buffered_bytes() <= budget.buffered_bytes_max());
     }
 
     #[test]

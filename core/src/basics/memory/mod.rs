@@ -25,6 +25,8 @@ struct Shared {
     limit: usize,
     total: Usage,
     accounts: Box<[Usage]>,
+    /// The bytes that each endpoint has buffered, by the hash of its ID.
+    endpoints: Box<[AtomicUsize]>,
 }
 
 #[derive(Default)]
@@ -36,9 +38,13 @@ struct Usage {
 /// The part of a budget to which the calls of a tenant, or of an endpoint without a tenant, are charged.
 ///
 /// Their names are hashed to a fixed number of accounts, as in stochastic fair queueing,
-/// so that workers need neither a lock nor messages to share them.
+/// so that workers need neither a lock nor messages to share them. The endpoint has a counter
+/// of the same kind, which decides among the endpoints of one tenant.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Account(u16);
+pub struct Account {
+    party: u16,
+    endpoint: u16,
+}
 
 /// How much of a budget the buffered data takes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -56,7 +62,8 @@ impl MemoryBudget {
     /// Creates the budget of a process that may use `limit` bytes of memory in total.
     pub fn new(limit: usize) -> Self {
         let accounts = (0..ACCOUNTS).map(|_| Usage::default()).collect();
-        Self(Arc::new(Shared { limit, total: Usage::default(), accounts }))
+        let endpoints = (0..ACCOUNTS).map(|_| AtomicUsize::new(0)).collect();
+        Self(Arc::new(Shared { limit, total: Usage::default(), accounts, endpoints }))
     }
 
     /// Returns the memory limit of the process, in bytes.
@@ -125,11 +132,25 @@ impl MemoryBudget {
     fn is_among_largest(&self, account: Account, largest: usize) -> bool {
         // If most data belongs to no account, even the largest account can be blameless.
         let negligible = self.buffered_bytes_max() / usize::from(ACCOUNTS);
-        self.usage(account).buffered.load(Relaxed) > negligible.max(largest / 2)
+        let of_tenant = self.usage(account).buffered.load(Relaxed);
+        of_tenant > negligible.max(largest / 2) && !self.is_minor_endpoint(account, of_tenant)
+    }
+
+    /// Returns whether an endpoint, together with all that hold no more, has at most half as much
+    /// as its tenant. Sparing such endpoints always leaves half of the tenant's data to be freed,
+    /// however many endpoints the tenant has.
+    fn is_minor_endpoint(&self, account: Account, of_tenant: usize) -> bool {
+        let own = self.endpoint_bytes(account).load(Relaxed);
+        let all = self.0.endpoints.iter().map(|bytes| bytes.load(Relaxed));
+        all.filter(|bytes| *bytes <= own).sum::<usize>() <= of_tenant / 2
     }
 
     fn usage(&self, account: Account) -> &Usage {
-        self.0.accounts.get(usize::from(account.0)).expect("every account is below `ACCOUNTS`")
+        self.0.accounts.get(usize::from(account.party)).expect("every hash is below `ACCOUNTS`")
+    }
+
+    fn endpoint_bytes(&self, account: Account) -> &AtomicUsize {
+        self.0.endpoints.get(usize::from(account.endpoint)).expect("every hash is below `ACCOUNTS`")
     }
 
     /// Replaces a charge of `old` buffered bytes with one of `new` bytes.
@@ -137,6 +158,7 @@ impl MemoryBudget {
         replace_amount(&self.0.total.buffered, old, new);
         if let Some(account) = account {
             replace_amount(&self.usage(account).buffered, old, new);
+            replace_amount(self.endpoint_bytes(account), old, new);
         }
     }
 }
@@ -166,9 +188,19 @@ impl fmt::Debug for MemoryBudget {
 impl Account {
     /// Returns the account of a tenant, or of an endpoint without a tenant, from its name.
     pub fn for_party(name: &[u8]) -> Self {
-        let hash = name.iter().fold(0, |hash, byte| splitmix64(hash ^ u64::from(*byte)));
-        Self(u16::try_from(hash % u64::from(ACCOUNTS)).unwrap_or_default())
+        let party = slot(name);
+        Self { party, endpoint: party }
     }
+
+    /// Returns the same account, for the calls of one of its tenant's endpoints.
+    pub(crate) fn with_endpoint(self, name: &[u8]) -> Self {
+        Self { endpoint: slot(name), ..self }
+    }
+}
+
+fn slot(name: &[u8]) -> u16 {
+    let hash = name.iter().fold(0, |hash, byte| splitmix64(hash ^ u64::from(*byte)));
+    u16::try_from(hash % u64::from(ACCOUNTS)).unwrap_or_default()
 }
 
 fn replace_amount(counter: &AtomicUsize, old: usize, new: usize) {

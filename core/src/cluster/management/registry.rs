@@ -134,7 +134,8 @@ impl Registry {
 
     /// Returns the memory account of an endpoint's calls.
     pub(crate) fn memory_account(&self, endpoint: &EndpointId) -> Account {
-        Account::for_party(self.sharing_party(endpoint).as_bytes())
+        let account = Account::for_party(self.sharing_party(endpoint).as_bytes());
+        account.with_endpoint(endpoint.as_str().as_bytes())
     }
 
     /// Returns whether a credential with plain names, whose grant matches every name, must not use

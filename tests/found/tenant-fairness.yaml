@@ -1,5 +1,5 @@
-# One tenant owns three endpoints. The paused downloads of one take the tenant's share of the memory,
-# and a small request for another is refused.
+# One tenant owns three endpoints. The paused downloads of one took the tenant's share of the memory,
+# and a small request for another was refused.
 seed: 1
 shape:
   nodes: 2
