@@ -85,9 +85,46 @@ fn an_isolated_node_sends_goaway_after_a_request_without_an_upstream() {
         cluster.pass(SECOND * 5);
         let output = cluster.nodes[0].bytes(client);
         assert!(String::from_utf8_lossy(&output).contains("no_upstream"));
-        // The type, the flags and the stream ID of a GOAWAY frame, after a length of 8.
-        output.windows(9).any(|header| header == [0, 0, 8, 7, 0, 0, 0, 0, 0])
+        has_goaway(&output)
     };
     assert!(gets_goaway(joining(1, &[address(1)], Fault::Refused)));
     assert!(!gets_goaway(Cluster::with_clocks(&[0], |_| {})));
+}
+
+#[test]
+fn node_that_is_cut_off_sends_no_request_into_a_silent_link() {
+    const GET: &str = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
+    let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+    let agent = cluster.online(1, 0, "a");
+    cluster.pass(SECOND);
+    cluster.ask(0, 0, GET);
+    let (stream, _) = cluster.called(agent);
+    cluster.respond(agent, stream, &[], true);
+    cluster.blocked.extend(0..cluster.links.len());
+    cluster.ask(0, 0, GET);
+    cluster.pass(SECOND * 2);
+    let waiting = cluster.ask(0, 0, GET);
+    assert_eq!(cluster.text(waiting), "", "the link may only be congested");
+
+    cluster.delay = Duration::from_hours(1);
+    cluster.mute.extend([0, 1]);
+    let is_cut_off = |cluster: &mut Cluster| {
+        let check = cluster.nodes[0].accept(0, Port::Admin);
+        cluster.nodes[0].receive(check, b"GET /ready?peers HTTP/1.1\r\nHost: x\r\n\r\n");
+        cluster.nodes[0].text(check).starts_with("HTTP/1.1 503 ")
+    };
+    let browser = cluster.nodes[0].accept(0, Port::Proxy);
+    cluster.nodes[0].receive(browser, &[PREFACE, &frame(4, 0, 0, &[])].concat());
+    while !is_cut_off(&mut cluster) {
+        cluster.pass(SECOND / 4);
+    }
+    assert!(has_goaway(&cluster.nodes[0].bytes(browser)));
+    let released = cluster.ask(0, 0, GET);
+    let text = cluster.text(released);
+    assert!(text.contains("no_upstream") && text.contains("Connection: close"), "{text}");
+}
+
+fn has_goaway(output: &[u8]) -> bool {
+    // The type, the flags and the stream ID of a GOAWAY frame, after a length of 8.
+    output.windows(9).any(|header| header == [0, 0, 8, 7, 0, 0, 0, 0, 0])
 }

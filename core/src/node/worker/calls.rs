@@ -140,6 +140,7 @@ impl Worker {
         Some(Attempt {
             is_forwarded: role != Role::Client,
             has_waited,
+            is_cut_off: self.io.snapshot.is_cut_off,
             is_resumption: known.is_some_and(|call| call.record.is_resumption),
             refusals: known.map_or(0, Call::refusals),
             refused_at: known.map_or(&[][..], Call::refusing_targets).to_vec(),

@@ -107,6 +107,32 @@ impl Worker {
     pub(super) fn on_link_silence_changed(&mut self, node: InstanceId) {
         if let Some(is_silent) = self.update_silence(node) {
             self.io.send_to_control_plane(ToControlPlane::LinkSilence { node, is_silent });
+            self.release_clients_if_cut_off();
+        }
+    }
+
+    /// Tests all links, because this node has lost contact with the others.
+    pub(super) fn on_cut_off(&mut self) {
+        let now = self.io.now();
+        for node in self.router.peers().keys() {
+            for conn in self.links.to(*node) {
+                self.conns.with_link(*conn, |link| link.probe_urgently(now));
+            }
+        }
+        self.release_clients_if_cut_off();
+    }
+
+    /// Asks HTTP/2 clients to reconnect once the links confirm that this node is cut off, so that a
+    /// load balancer can choose another node. Other clients are released by their next response.
+    fn release_clients_if_cut_off(&mut self) {
+        let has_silent_link =
+            self.router.peers().keys().any(|node| self.router.has_silent_link(*node));
+        if self.io.snapshot.is_cut_off && has_silent_link {
+            self.conns.for_each(&self.io, |entry, now| {
+                if matches!(entry.kind, Kind::Http2(_)) {
+                    entry.connection_mut().request_reconnect(now);
+                }
+            });
         }
     }
 

@@ -15,6 +15,9 @@ impl Worker {
             self.conns.for_each(&self.io, |entry, _| entry.set_snapshot(&snapshot));
         }
         let before = core::mem::replace(&mut self.io.snapshot, snapshot);
+        if self.io.snapshot.is_cut_off && !before.is_cut_off {
+            self.on_cut_off();
+        }
         if self.io.snapshot.changes_access(&before) {
             self.rechecks.request_pass();
         }

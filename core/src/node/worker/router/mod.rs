@@ -52,11 +52,14 @@ pub(super) struct Router {
 
 /// The origin and the history of a call that needs a target.
 #[derive(Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Attempt {
     /// Whether another node has forwarded the call, which may then use only local tunnels.
     pub(super) is_forwarded: bool,
     /// Whether the call has already waited for the control plane's routes.
     pub(super) has_waited: bool,
+    /// Whether this node has lost contact with all other nodes.
+    pub(super) is_cut_off: bool,
     /// Whether the call resumes a TCP connection.
     pub(super) is_resumption: bool,
     /// The number of times that an upstream has refused the call.
@@ -128,7 +131,7 @@ impl Router {
         rng: &mut Rng,
     ) -> Decision {
         self.loads.expire(now);
-        let Attempt { is_forwarded, has_waited, .. } = attempt;
+        let Attempt { is_forwarded, has_waited, is_cut_off, .. } = attempt;
         if !is_forwarded && self.closing.contains(now, &pending.endpoint) {
             return Decision::new(Verdict::NoUpstream);
         }
@@ -170,6 +173,13 @@ impl Router {
         }
         if let Some(choice) = selection.balance(pending, attempt, &ranking, link_rtt, rng) {
             let destination = selection.destination(&pending.endpoint, &choice, &ranking, rng);
+            // Silence alone is a guess, but not if gossip gets no response from any node either.
+            if is_cut_off
+                && matches!(destination.target, Target::Node(node) if self.nodes.is_silent(node))
+            {
+                decision.verdict = Verdict::NoUpstream;
+                return decision;
+            }
             add_endpoint_header(pending, destination.target);
             decision.verdict = Verdict::Send(destination);
         } else if has_waited {
