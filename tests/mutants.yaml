@@ -661,8 +661,8 @@
   killed-by: { tests: [server::drain] }
 - name: single-server-drains-like-a-cluster-node
   file: core/src/node/control_plane/lifecycle/mod.rs
-  find: let is_single = self.config.is_single_server(cx.peers);
-  replace: let is_single = self.config.is_single_server(cx.peers) && self.config.workers == 0;
+  find: let is_single = self.config.is_last_node(cx.peers);
+  replace: let is_single = self.config.is_last_node(cx.peers) && self.config.workers == 0;
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
   file: core/src/node/control_plane/mod.rs

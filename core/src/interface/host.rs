@@ -169,6 +169,13 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns whether the UDP ports stay open although the host closes its proxy port. The host then
+    /// closes that port again, just before it stops.
+    #[doc(hidden)]
+    fn keeps_udp_ports(&self) -> bool {
+        false
+    }
+
     /// Removes and returns the next public port to open or close. If the node has public ports, call
     /// this method after each turn of the event loop until it returns `None`.
     fn poll_port_change(&mut self) -> Option<PortChange> {

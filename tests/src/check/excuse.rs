@@ -58,12 +58,7 @@ pub enum Excuse {
 /// A failure that Pico could avoid, but does not yet. `tests/known` has a case for each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum KnownFailure {
-    /// The last running node of a cluster refuses agents and requests while it drains.
-    LastRunningNode,
-    /// One endpoint takes the memory that another endpoint of the same tenant needs.
-    TenantFairness,
-}
+pub enum KnownFailure {}
 
 impl Excuse {
     /// Returns the excuse if it applies.

@@ -2,7 +2,7 @@
 
 use super::disruptions::{self, Disruption, Effect, RECOVERY_MAX, earlier};
 use super::routes::Destination;
-use super::{Excuse, KnownFailure, gossipers, restarted};
+use super::{Excuse, gossipers, restarted};
 use crate::case::{Member, Role};
 use crate::kernel::NEVER;
 use crate::run::{Exit, Instance, Run};
@@ -22,8 +22,10 @@ impl Outage<'_> {
     pub(super) fn cause(&self, entries: &[&Instance]) -> Option<Excuse> {
         let run = self.run;
         Excuse::Unserved
-            .when(self.lacks_process())
-            .or_else(|| self.shutdown())
+            .when(
+                self.lacks_process()
+                    || self.has_gap(self.accepting_periods(|_, node| node.started)),
+            )
             .or_else(|| self.recent_fault())
             .or_else(|| self.refusal_by_quota())
             .or_else(|| Excuse::Starting.when(self.is_starting(entries)))
@@ -75,16 +77,6 @@ impl Outage<'_> {
         self.has_gap(self.replica_periods(Duration::ZERO))
             || self.has_gap(self.nodes().map(lifetime))
             || self.has_gap(self.balancer_periods())
-    }
-
-    /// Returns an excuse if, at some time, all running nodes refused agents because they drained.
-    fn shutdown(&self) -> Option<Excuse> {
-        let Range { start, end } = self.period;
-        let mut running = self.nodes().filter(|node| node.ran_within(start, end));
-        let is_single = running.all(|node| restarted::is_single_server(self.run, node));
-        let known = Excuse::Known(KnownFailure::LastRunningNode);
-        (if is_single { Excuse::Unserved } else { known })
-            .when(self.has_gap(self.accepting_periods(|_, node| node.started)))
     }
 
     /// Returns whether the deployment, the only agent or all `entries` have only just started.

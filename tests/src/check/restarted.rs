@@ -34,12 +34,11 @@ impl Checker {
         if run.case.shape.gossip_only {
             return Ok(());
         }
-        if run.case.shape.nodes > 1 {
-            return self.check_cluster(run);
-        }
         for request in self.new.requests(run) {
             self.transfers.push(Transfer::of_request(run, &request));
-            if let Some(stop) = preceding_stop(run, &request)
+            if run.case.shape.nodes > 1 {
+                check_cluster(run, &request)?;
+            } else if let Some(stop) = preceding_stop(run, &request)
                 && run.verdicts.judge_unless(hold_excuse(run, &request, stop))
                 && request.has_failed(run)
             {
@@ -50,24 +49,8 @@ impl Checker {
             return Ok(());
         }
         self.transfers.extend(other_transfers(run));
-        run.instances.of(Role::Node).try_for_each(|node| self.check_shutdown(run, node))
-    }
-
-    /// Checks that no node refuses a request at once while it must wait for the endpoint's agent.
-    fn check_cluster(&mut self, run: &Run) -> Result<(), Violation> {
-        for request in self.new.requests(run) {
-            let record = request.record;
-            let is_refused = record.ended < record.began + SHORT_REQUEST
-                && matches!(&record.outcome, Outcome::Error { code, .. }
-                    if code == Reason::NoUpstream.codes().code);
-            if let Some(outage) = preceding_outage(run, &request)
-                && run.verdicts.judge_unless(outage_excuse(run, &request, outage))
-                && is_refused
-            {
-                return Err(request.violation(run));
-            }
-        }
-        Ok(())
+        let mut alone = run.instances.of(Role::Node).filter(|node| is_single_server(run, node));
+        alone.try_for_each(|node| self.check_shutdown(run, node))
     }
 
     fn check_shutdown(&self, run: &Run, node: &Instance) -> Result<(), Violation> {
@@ -118,6 +101,20 @@ impl Transfer {
     }
 }
 
+/// Checks that no node refuses a request at once while it must wait for the endpoint's agent.
+fn check_cluster(run: &Run, request: &FinishedRequest<'_>) -> Result<(), Violation> {
+    let record = request.record;
+    let is_refused = record.ended < record.began + SHORT_REQUEST
+        && matches!(&record.outcome, Outcome::Error { code, .. }
+            if code == Reason::NoUpstream.codes().code);
+    if let Some(outage) = preceding_outage(run, request)
+        && run.verdicts.is_violation(is_refused, outage_excuse(run, request, outage))
+    {
+        return Err(request.violation(run));
+    }
+    Ok(())
+}
+
 /// Returns the TCP connections of the load, the visits of sites, and the requests of browsers.
 fn other_transfers(run: &Run) -> Vec<Transfer> {
     let mut all = Vec::new();
@@ -141,12 +138,18 @@ fn other_transfers(run: &Run) -> Vec<Transfer> {
     all
 }
 
-/// Returns whether a node has neither seeds nor peers. The first of two nodes has no seeds until it
-/// restarts after the second one was added.
+/// Returns whether a node knew no live peer when its shutdown began.
 pub(super) fn is_single_server(run: &Run, node: &Instance) -> bool {
-    let shape = &run.case.shape;
-    let has_no_seeds = shape.nodes == 2 && node.started < Instant::ZERO + shape.node_added_at.0;
-    shape.nodes == 1 || has_no_seeds && !run.views.has_peers(node)
+    run.case.shape.nodes == 1 || !run.views.has_peers(node)
+}
+
+/// Returns whether a node can have become the last one before its exit.
+pub(super) fn may_be_last(run: &Run, node: &Instance) -> bool {
+    let exit = node.ended.unwrap_or(run.world.now());
+    let drain = node.stop_requested.unwrap_or(exit)..exit;
+    let stays =
+        |other: &Instance| other.stopped_at() > exit && run.views.lists(node, other, &drain);
+    !run.instances.of(Role::Node).any(stays)
 }
 
 /// Returns the shortest and the longest drain delay.

@@ -128,7 +128,9 @@ where
             Action::Unlisten(port) => {
                 self.out.net.unlisten(self.sockets.id, Some(port));
                 if port == Port::Proxy {
-                    self.close_udp_ports(None);
+                    if !host.keeps_udp_ports() {
+                        self.close_udp_ports(None);
+                    }
                     self.out.proxy_port_closures.entry(self.sockets.id).or_insert(self.now);
                 }
                 self.sockets.closing.push(port);

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, Rig, default_config, join_cluster};
+use crate::server::kit::{Agent, Cluster, Rig, default_config, join_cluster, join_running_cluster};
 use pico_core::host::Port;
 use pico_core::http2::PREFACE;
 use pico_core::log_event::LogEvent;
@@ -146,7 +146,7 @@ fn drain_aborts_and_logs_unfinished_calls_after_the_grace_period() {
     // Use a grace period that is shorter than the response timeout.
     let patience = Limits::default().response_timeout / 2;
     let mut rig = Rig::with(2, |config| {
-        join_cluster(config);
+        join_running_cluster(config);
         config.grace_period = patience;
     });
     let mut agent = Agent::online(&mut rig, 0, "a");
@@ -263,4 +263,36 @@ fn single_server_keeps_its_ports_open_during_a_long_request() {
     assert!(rig.text(client).starts_with("HTTP/1.1 200 "));
     pass(&mut rig, &mut agent, delay());
     assert!(rig.is_done());
+}
+
+#[test]
+fn last_running_node_serves_until_just_before_it_exits() {
+    // The other node has left, is still draining, or starts to drain later.
+    for (other_stops_at, other_is_busy) in [(0, false), (0, true), (11, true)] {
+        let mut cluster = Cluster::with(&[1, 1], join_cluster);
+        let agents = [(0, "a"), (1, "b")].map(|(node, name)| cluster.online(node, 0, name));
+        if other_is_busy {
+            cluster.ask(1, 0, &GET.replace(": a", ": b"));
+        }
+        cluster.ask(0, 0, GET);
+        let (slow_request, _) = cluster.called(agents[0]);
+        for second in 0..25 {
+            if second == other_stops_at {
+                cluster.nodes[1].drain();
+            }
+            if second == 10 {
+                cluster.nodes[0].drain();
+            }
+            cluster.pass(Duration::from_secs(1));
+        }
+        // A node that expects others to take over has closed its ports by now.
+        let client = cluster.ask(0, 0, GET);
+        let (stream, _) = cluster.called(agents[0]);
+        cluster.respond(agents[0], stream, &[], true);
+        assert!(cluster.text(client).starts_with("HTTP/1.1 200 "));
+        assert!(cluster.nodes[0].unlistened.is_empty(), "{other_stops_at}");
+        cluster.respond(agents[0], slow_request, &[], true);
+        cluster.pass(Duration::from_secs(3));
+        assert!(cluster.nodes[0].is_done(), "{other_stops_at}");
+    }
 }

@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::server::kit::{Agent, At, Rig, default_config, join_cluster};
+use crate::server::kit::{Agent, At, Rig, default_config, join_running_cluster};
 use bytes::BytesMut;
 use pico_core::gossip::wire::{self, Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State};
@@ -26,7 +26,7 @@ const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 fn limited(limits: Limits) -> impl Fn(&mut NodeConfig) + use<> {
     move |config| {
-        join_cluster(config);
+        join_running_cluster(config);
         config.limits = Arc::new(limits.clone());
     }
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::history_kit::story;
-use crate::server::kit::{Agent, Rig, join_cluster};
+use crate::server::kit::{Agent, Rig, join_running_cluster};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 fn rig(tokens: Vec<Port>) -> Rig {
     Rig::with(2, |config| {
-        join_cluster(config);
+        join_running_cluster(config);
         config.token_ports = tokens;
         config.agents_on_proxy_port = true;
     })

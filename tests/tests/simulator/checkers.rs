@@ -232,7 +232,8 @@ fn no_exemption_lifts_an_expectation() {
 #[test]
 fn every_known_failure_occurs_in_its_case() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../known");
-    for file in fs::read_dir(folder).expect("the directory of known failures exists") {
+    // The directory exists only while there are known failures.
+    for file in fs::read_dir(folder).into_iter().flatten() {
         let path = file.expect("the directory can be listed").path();
         let run = Run::play(Case::load(&path).expect("the case is valid"), Trace::default());
         assert_eq!(run.violation(), None, "{path:?}");

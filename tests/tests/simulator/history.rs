@@ -33,8 +33,8 @@ fn outages_are_explained_and_reported_although_every_node_dies_in_turn() {
         let items = found["items"].as_array().expect("a list").iter().rev();
         let mut items = items.filter(|item| item["event"] == "disconnected");
         assert_eq!(items.next().map(|item| &item["reason"]), Some(&json!(reason)), "{found:#}");
-        // A lost node closes one of two tunnels, which is no outage. The last entry is the shutdown.
-        assert_eq!(items.count(), 1, "{found:#}");
+        // A lost node closes one of two tunnels, which is no outage. Only the shutdown may follow.
+        assert!(items.all(|item| item["reason"] == "node_drained"), "{found:#}");
 
         let mut ids = BTreeSet::new();
         let attempts = run.webhook_attempts().iter().filter(|it| it.delivery.endpoint == id);

@@ -3,7 +3,7 @@
 use crate::simulator::kit::{complete, play, records};
 use pico_core::host::Port;
 use pico_core::log_event::{LogEvent, TlsError};
-use pico_sim::case::{Case, Fault, Load, Role, Shape, Span, Way};
+use pico_sim::case::{Case, Fault, Load, Member, Role, Shape, Span, Way};
 use pico_sim::kernel::Trace;
 use pico_sim::run::{HANDSHAKES, Run};
 use std::collections::BTreeSet;
@@ -30,8 +30,8 @@ fn run_with_tls_is_deterministic() {
 }
 
 #[test]
-fn client_in_a_handshake_is_served_during_the_shutdown_of_a_cluster() {
-    let stop = Fault::Stop { who: "nodes".into(), at: Span::secs(8), back: None, apart: None };
+fn client_in_a_handshake_is_served_during_the_shutdown_of_a_member() {
+    let stop = Fault::Stop { who: "node-1".into(), at: Span::secs(8), back: None, apart: None };
     let mut case = case(vec![stall(Some(Span::secs(4))), stop]);
     case.shape.nodes = 2;
     case.warm_up = Span::secs(6);
@@ -39,6 +39,7 @@ fn client_in_a_handshake_is_served_during_the_shutdown_of_a_cluster() {
     case.load = Load { requests: 1, late: 0, ..case.load };
     let run = play(case);
     let [record] = records(&run)[..] else { panic!("one request") };
+    assert_eq!(record.to.map(|to| to.ip()), Some(Member { role: Role::Node, at: 1 }.ip()));
     assert!(record.ended > record.began + Span::secs(3).0, "{record:?}");
     assert!(complete(record), "{record:?}");
 }

@@ -22,7 +22,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::{rpc, udp};
 use crate::proxy::error_page::ErrorPage;
 use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
-use crate::routing::{EndpointId, HEADER, Peers, Protocol, PublicUrl, RouteKey};
+use crate::routing::{EndpointId, HEADER, PeerHealth, Peers, Protocol, PublicUrl, RouteKey};
 use ipnet::IpNet;
 
 /// The configuration of a node. Create all state machines of one node from the same value.
@@ -337,6 +337,11 @@ impl NodeConfig {
     /// Returns whether the node has no `peers`, and no seeds through which it could find any.
     pub(in crate::node) fn is_single_server(&self, peers: &Peers) -> bool {
         self.may_be_single && self.seeds.is_empty() && peers.is_empty()
+    }
+
+    /// Returns whether no other node can take over if this node stops.
+    pub(in crate::node) fn is_last_node(&self, peers: &Peers) -> bool {
+        self.may_be_single && peers.values().all(|peer| peer.standing == PeerHealth::Leaving)
     }
 
     /// Returns whether workers must admit nobody until the control plane has sent them the rules.

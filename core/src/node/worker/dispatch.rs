@@ -347,7 +347,7 @@ impl Worker {
                 self.io.send_to_control_plane(ToControlPlane::Draining(self.router.calls()));
             }
             Step::CloseListeners(ports) => {
-                self.public_ports.stop();
+                self.public_ports.stop(self.lifecycle.keeps_udp_ports());
                 self.report_ports();
                 let redirect = self.io.config.https_port.map(|_| Port::Redirect);
                 let ports = ports.iter().copied().chain(redirect);

@@ -283,7 +283,9 @@ impl Machine for Worker {
         if self.io.actions.is_empty() {
             debug_assert!(!self.router.has_leaked_attempt(), "an attempt leaked");
             self.limiter.report_rate_usage(&mut self.io);
-            let has_callers = self.conns.caller_count() > 0 || !self.unsent_bodies.is_empty();
+            // A UDP flow never ends by itself, so the shutdown does not wait for it.
+            let has_callers = self.conns.caller_count() > self.limiter.flow_count()
+                || !self.unsent_bodies.is_empty();
             if let Some(step) = self.lifecycle.advance(has_callers, !self.conns.is_empty()) {
                 self.perform_step(step);
             }
@@ -351,6 +353,10 @@ impl Host for Worker {
 
     fn has_successor(&self) -> bool {
         self.lifecycle.is_single()
+    }
+
+    fn keeps_udp_ports(&self) -> bool {
+        self.lifecycle.keeps_udp_ports()
     }
 
     fn poll_port_change(&mut self) -> Option<PortChange> {

@@ -29,7 +29,8 @@ pub(super) struct PublicPorts {
     enforced_serial: u64,
     acknowledged_serial: u64,
     retry_at: Option<Instant>,
-    is_stopped: bool,
+    /// The protocols whose ports the shutdown has closed.
+    stopped: &'static [Protocol],
 }
 
 impl PublicPorts {
@@ -45,7 +46,7 @@ impl PublicPorts {
             enforced_serial: 0,
             acknowledged_serial: 0,
             retry_at: None,
-            is_stopped: false,
+            stopped: &[],
         }
     }
 
@@ -93,9 +94,10 @@ impl PublicPorts {
     }
 
     /// Stops opening ports, because the driver closes them together with the proxy port.
-    pub(super) fn stop(&mut self) {
-        self.is_stopped = true;
-        self.changes.clear();
+    pub(super) fn stop(&mut self, keeps_udp_ports: bool) {
+        self.stopped =
+            if keeps_udp_ports { &[Protocol::Tcp] } else { &[Protocol::Tcp, Protocol::Udp] };
+        self.changes.retain(|change| !self.stopped.contains(&change.protocol));
     }
 
     pub(super) fn poll_change(&mut self) -> Option<PortChange> {
@@ -138,7 +140,7 @@ impl PublicPorts {
         let flow_limits = (self.config.limits.connections, self.config.udp_reply_rate);
         let tenant = endpoint.as_ref().map_or("", |id| registry.charged_tenant(id)).into();
         let change = PortChange { address, protocol, endpoint, flow_limits, tenant };
-        if !self.is_stopped {
+        if !self.stopped.contains(&protocol) {
             self.changes.push_back(change);
         }
     }

@@ -183,7 +183,7 @@ impl Worker {
         let role = entry.connection().role();
         host::close(conn, entry.connection().was_truncated(), &mut self.io.actions);
         self.tunnels.remove_connection(conn);
-        if self.limiter.has_flows() {
+        if self.limiter.flow_count() > 0 {
             self.forget_udp_flow(conn);
         }
         self.authorizer.remove_connection(conn);

@@ -107,6 +107,11 @@ impl<K: Ord + Copy, G: Ord + Clone> EvictionQueue<K, G> {
         self.flows.is_empty()
     }
 
+    /// Returns the number of flows in all groups.
+    pub(crate) fn flow_count(&self) -> usize {
+        self.flows.len()
+    }
+
     /// Returns the number of flows in a group.
     pub(crate) fn count_in(&self, group: &G) -> usize {
         self.groups.get(group).map_or(0, Group::len)

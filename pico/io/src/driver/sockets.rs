@@ -316,19 +316,22 @@ impl<P: Platform, L> Sockets<P, L> {
         self.scheduler.wake(Token::Mailbox);
     }
 
-    /// Stops listening on a port. The UDP ports and the public ports close with the proxy port.
+    /// Stops listening on a port. The public ports close with the proxy port, and so do the UDP
+    /// ports unless the host keeps them.
     #[cold]
-    fn close_port(&mut self, port: Port, has_successor: bool) {
-        if has_successor {
+    fn close_port(&mut self, host: &impl Host<Letter = L>, port: Port) {
+        if host.has_successor() {
             self.listeners.keep_for_successor(port);
         }
         if port == Port::Proxy {
-            if has_successor {
+            if host.has_successor() {
                 self.udp.ports.keep_for_successor();
                 self.public_ports.keep_for_successor();
             }
-            let flows = self.udp.ports.close(|_| true);
-            self.drop_connections(flows);
+            if !host.keeps_udp_ports() {
+                let flows = self.udp.ports.close(|_| true);
+                self.drop_connections(flows);
+            }
             self.public_ports
                 .drain()
                 .into_iter()
@@ -626,7 +629,7 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
                 self.connections.get(conn).inspect(|connection| connection.reset_on_close());
                 self.remove_connection(conn);
             }
-            Action::Unlisten(port) => self.close_port(port, host.has_successor()),
+            Action::Unlisten(port) => self.close_port(host, port),
             Action::Datagram { to, bytes } => {
                 if let Some(datagrams) = &self.datagrams {
                     datagrams.send(to, &bytes);

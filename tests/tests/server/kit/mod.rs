@@ -109,9 +109,9 @@ impl Rig {
         Self::with(workers, |_| {})
     }
 
-    /// Creates a node that belongs to a cluster, and so does not shut down as a single server.
+    /// Creates a node that shuts down as if another node of its cluster kept running.
     pub fn member(workers: u16) -> Self {
-        Self::with(workers, join_cluster)
+        Self::with(workers, join_running_cluster)
     }
 
     /// Creates the node `n0`, whose default configuration `change` modifies.
@@ -255,6 +255,11 @@ impl Rig {
     pub fn drain(&mut self) {
         self.messages.push_back((Address::Node, Message::drain()));
         self.settle();
+    }
+
+    /// Passes the time for which a node holds the calls of an endpoint whose agent has just left.
+    pub fn await_reconnect(&mut self) {
+        self.pass(Duration::from_secs(2));
     }
 
     /// Delivers a datagram to the control plane.
@@ -582,6 +587,12 @@ pub fn seed(node: usize) -> (String, u16) {
 /// Makes `n0` the seed of a node. `n0` itself then belongs to a cluster even without peers.
 pub fn join_cluster(config: &mut NodeConfig) {
     config.seeds = vec![seed(0)];
+}
+
+/// Like [`join_cluster`], but the node never shuts down as the last one, although it has no peer.
+pub fn join_running_cluster(config: &mut NodeConfig) {
+    join_cluster(config);
+    config.may_be_single = false;
 }
 
 /// Gives a node the cluster's key, without which nodes do not share managed objects.

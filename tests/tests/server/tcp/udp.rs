@@ -3,7 +3,7 @@
 use crate::server::kit::{Agent, At, Cluster, Rig, data, default_config};
 use http::StatusCode;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::host::{ConnectionInfo, Port};
+use pico_core::host::{ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
 use pico_core::node::NodeConfig;
 use pico_core::quotas::{Quota, Quotas};
@@ -267,3 +267,26 @@ fn returning_client_finds_the_replica_with_its_session_and_a_new_client_asks_nob
 const GET: &str = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: b\r\n\r\n";
 const NO_SESSION: StreamEvent =
     StreamEvent::Reset(Reset { reason: Reason::NoUpstream, started: false });
+
+#[test]
+fn flows_continue_while_a_node_drains_but_do_not_delay_its_exit() {
+    let mut rig = Rig::member(1);
+    let mut game = agent(&mut rig, "udp");
+    let mut site = Agent::online(&mut rig, 0, "b");
+    rig.ask(0, GET);
+    let (slow_request, _) = site.called(&mut rig);
+    let player = flow(&mut rig);
+    let (stream, _) = game.called(&mut rig);
+    game.say(&mut rig, stream, accepted());
+    rig.drain();
+    rig.pass(Duration::from_secs(8));
+    assert!(rig.workers[0].keeps_udp_ports());
+    rig.receive(player, b"\0\x02ho");
+    assert!(game.heard(&mut rig, stream).contains(&data(b"\0\x02ho", false)));
+    let newcomer = flow(&mut rig);
+    assert!(!rig.closed.contains(&player) && !rig.closed.contains(&newcomer));
+
+    site.respond(&mut rig, slow_request, &[], true);
+    rig.pass(Limits::default().linger_timeout);
+    assert!(rig.closed.contains(&player) && !rig.workers[0].keeps_udp_ports());
+}

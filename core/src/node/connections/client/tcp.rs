@@ -125,6 +125,11 @@ impl TcpConnection {
         )
     }
 
+    /// Returns whether the connection is a UDP flow.
+    pub(in crate::node) fn is_udp(&self) -> bool {
+        self.transport == TransportProtocol::Udp
+    }
+
     /// Starts the admission and the call of a connection that has not started yet.
     fn begin_admission(&mut self, now: Instant) {
         let (Stage::New(mut request) | Stage::DetectingHealthCheck(mut request, _)) =

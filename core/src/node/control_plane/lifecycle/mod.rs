@@ -94,7 +94,8 @@ enum Wait {
     Nothing,
     /// A member of a cluster waits for its agents to move to other nodes.
     Agents(Box<Evacuation>),
-    /// A single server keeps its ports open until the requests in flight are likely to be short.
+    /// A single server, or the last node of a cluster, keeps its ports open until the requests in
+    /// flight are likely to be short.
     ShortRequests(SingleDrain),
 }
 
@@ -116,7 +117,7 @@ impl Lifecycle {
         }
         let workers = self.config.workers;
         let grace_end = cx.now + self.config.grace_period;
-        let is_single = self.config.is_single_server(cx.peers);
+        let is_single = self.config.is_last_node(cx.peers);
         let wait = if is_single {
             Wait::ShortRequests(SingleDrain::new(cx.now, workers, grace_end))
         } else if self.config.gossip.is_some() {
@@ -163,9 +164,16 @@ impl Lifecycle {
     }
 
     pub(super) fn on_peers_changed(&mut self, cx: &Context<'_>) {
-        if let Some(evacuation) = self.stage.evacuation() {
-            evacuation.set_peers(cx.now, cx.routes, cx.peers);
+        let Stage::Draining(drain) = &mut self.stage else { return };
+        let Wait::Agents(evacuation) = &mut drain.wait else { return };
+        if !self.config.is_last_node(cx.peers) {
+            return evacuation.set_peers(cx.now, cx.routes, cx.peers);
         }
+        // The other nodes are gone, or stop too, so clients now depend on this node's restart.
+        drain.wait =
+            Wait::ShortRequests(SingleDrain::new(cx.now, self.config.workers, drain.deadline));
+        drain.deadline = drain.deadline + SHORT_REQUEST;
+        self.broadcast(ToWorker::DrainSingle);
     }
 
     pub(super) fn on_route_changed(

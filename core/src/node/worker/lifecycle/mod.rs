@@ -9,7 +9,7 @@ mod tests;
 
 pub(super) use single_drain::Survey;
 
-use super::connections::Entry;
+use super::connections::{Entry, Kind};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -158,14 +158,14 @@ impl Lifecycle {
         vec![Step::ReportDraining, Step::Notify(ShutdownStep::Announce)]
     }
 
-    /// Starts the first shutdown step of a single server, whose agents have nowhere to move.
+    /// Starts or continues the shutdown as a single server, whose agents have nowhere to move.
     pub(super) fn start_single_drain(&mut self, now: Instant) -> Vec<Step> {
-        if self.phase != Phase::Serving {
+        if !matches!(self.phase, Phase::Serving | Phase::DrainDelay { .. } | Phase::Draining) {
             return Vec::new();
         }
         self.single_drain = Some(SingleDrain::new(now, self.config.grace_period));
         let steps = self.start_drain_delay(now);
-        if !self.config.is_drain_delay_set {
+        if !self.config.is_drain_delay_set && self.phase != Phase::Draining {
             let until = now + single_drain::DRAIN_DELAY;
             self.phase = Phase::DrainDelay { until, limit: until };
         }
@@ -273,6 +273,9 @@ impl Lifecycle {
 
     /// Passes a shutdown step to a connection.
     pub(super) fn notify(&self, entry: &mut Entry, now: Instant, step: ShutdownStep) {
+        if self.keeps_udp_ports() && matches!(&entry.kind, Kind::Tcp(flow) if flow.is_udp()) {
+            return;
+        }
         if self.is_single() {
             single_drain::notify(entry, now, step);
         } else {
@@ -328,6 +331,12 @@ impl Lifecycle {
     /// Returns whether the node shuts down as a single server.
     pub(super) const fn is_single(&self) -> bool {
         self.single_drain.is_some()
+    }
+
+    /// Returns whether UDP flows continue although the proxy port is closed. Their clients cannot
+    /// move to another node. A single server closes all ports together, just before it exits.
+    pub(super) const fn keeps_udp_ports(&self) -> bool {
+        matches!(self.phase, Phase::Draining | Phase::Drained) && !self.is_single()
     }
 
     /// Starts the second shutdown step: clients and other nodes finish their calls in flight.

@@ -326,8 +326,8 @@ impl Limiter {
         self.udp_flows.remove(conn)
     }
 
-    pub(super) fn has_flows(&self) -> bool {
-        !self.udp_flows.is_empty()
+    pub(super) fn flow_count(&self) -> usize {
+        self.udp_flows.len()
     }
 }
 

@@ -86,6 +86,10 @@ impl UdpFlows {
         self.by_tenant.candidate(now)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.by_tenant.flow_count()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.by_tenant.is_empty()
     }

@@ -1,5 +1,5 @@
-# One of two nodes has left. The other restarts while a request for endpoint-0 hangs, and refuses
-# all clients until that request ends. A single server would keep serving them.
+# One of two nodes had left. The other restarted while a request for endpoint-0 hung, and refused
+# all clients until that request ended.
 seed: 1
 shape: { nodes: 2, agents: 2, endpoints: 2, clients: 1, lanes: 64, drain-delay: 1s }
 load: { requests: 100, every: 500ms, body-bytes: 200, kinds: [], greedy-endpoints: 1 }
