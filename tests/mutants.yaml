@@ -610,10 +610,10 @@
   replace: "self.awaits_agents &= waits;"
   killed-by: { tests: [simulator::fleet] }
 - name: drain-waits-although-all-nodes-stop
-  file: core/src/node/control_plane/lifecycle/evacuation.rs
-  find: "(Duration::ZERO, StrandedCause::NoOtherNode)"
-  replace: "(STALL_TIMEOUT, StrandedCause::NoOtherNode)"
-  killed-by: { tests: [simulator::fleet] }
+  file: core/src/node/control_plane/lifecycle/mod.rs
+  find: "if !self.config.is_last_node(cx.peers) {"
+  replace: "if true {"
+  killed-by: { tests: [server::drain] }
 - name: returning-agent-is-asked-to-move-forever
   file: core/src/node/control_plane/routing/move_retries.rs
   find: "*left -= 1"
@@ -2741,3 +2741,25 @@
   find: if absence != Absence::Unreachable && is_replaced || is_forgotten {
   replace: if absence == Absence::Suspect && is_replaced || is_forgotten {
   killed-by: { simulator: run --scenario hanging-service }
+
+# Paths that must be as good as a direct connection
+- name: upload-window-ignores-the-clients-distance
+  file: core/src/protocols/http2/flow.rs
+  find: least += read_ahead.bytes();
+  replace: least += read_ahead.bytes() * 0;
+  killed-by: { tests: [server::http2] }
+- name: greedy-site-starves-its-owners-other-sites
+  file: core/src/basics/memory/mod.rs
+  find: "&& !self.is_minor_endpoint(account, of_tenant)"
+  replace: ""
+  killed-by: { tests: [simulator::regressions] }
+- name: cut-off-node-uses-its-silent-links
+  file: core/src/node/worker/calls.rs
+  find: "is_cut_off: self.io.snapshot.is_cut_off,"
+  replace: "is_cut_off: false,"
+  killed-by: { tests: [server::isolation] }
+- name: draining-node-closes-its-udp-ports
+  file: core/src/node/worker/lifecycle/mod.rs
+  find: matches!(self.phase, Phase::Draining | Phase::Drained) && !self.is_single()
+  replace: "false"
+  killed-by: { tests: [server::tcp::udp] }

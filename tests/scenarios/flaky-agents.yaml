@@ -1,4 +1,5 @@
 # Agents crash and restart repeatedly, one of them under a new name each time.
+# While no agent runs, the server holds requests for up to 2 s.
 seed: 1
 shape:
   agents: 3
@@ -18,4 +19,4 @@ faults:
   - { fault: crash, who: agent-1, at: 40s, back: 3s, renamed: true }
   - { fault: crash, who: agents, at: 60s, back: 2s }
   - { fault: crash, who: agent-2, at: 75s, back: 20s }
-expect: { failed: 29, median: 30ms, p99: 500ms, max: 750ms }
+expect: { failed: 26, median: 25ms, p99: 1200ms, max: 2200ms }

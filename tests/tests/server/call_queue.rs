@@ -89,6 +89,7 @@ fn queued_calls_fail_when_their_tunnel_is_lost() {
     let clients: Vec<_> = (0..=MOST).map(|_| rig.ask(0, GET)).collect();
     agent.pump(&mut rig);
     rig.lose(agent.at);
+    rig.await_reconnect();
     assert!(clients.into_iter().all(|client| rig.text(client).contains(" 50")));
     assert_eq!(rig.calls(), 0);
 }

@@ -204,6 +204,7 @@ fn agent_drain_gives_503_for_unstarted_calls_and_502_for_started_calls() {
         let (stream, _) = agent.called(&mut rig);
         let reset = Reset { reason: Reason::Draining, started };
         agent.say(&mut rig, stream, StreamEvent::Reset(reset));
+        rig.await_reconnect();
         let text = rig.text(client);
         let head = format!("HTTP/1.1 {status} ");
         assert!(text.starts_with(&head) && text.contains(code), "{text}");
@@ -219,6 +220,8 @@ fn retry_never_uses_the_tunnel_that_failed() {
         let client = rig.ask(0, GET);
         let (stream, _) = agent.called(&mut rig);
         agent.reset(&mut rig, stream, false);
+        rig.await_reconnect();
+        agent.pump(&mut rig);
         assert!(agent.called.is_empty(), "the failed tunnel gets no retry");
         assert_eq!(status(&mut rig, client), 502);
     }
@@ -327,6 +330,7 @@ fn lost_tunnel_fails_its_calls_and_removes_its_route() {
         };
         assert!(rig.log_events.iter().any(gone));
         assert_eq!(rig.node.routes().iter().count(), 0);
+        rig.await_reconnect();
         for worker in [0, 1] {
             let late = rig.ask(worker, GET);
             let text = rig.text(late);

@@ -83,7 +83,7 @@ fn session_delays_neither_errors_nor_status_nor_the_release_of_quota() {
     assert_eq!(unregistered(&rig), [Reason::HeartbeatTimeout]);
     assert_eq!(rig.workers[0].counters().tunnels.serving, 0);
     let late = rig.ask(0, POST);
-    pass(&mut rig, 1);
+    pass(&mut rig, 2);
     assert!(rig.text(late).contains("no_upstream"));
     old.pump(&mut rig);
     let mut new = Agent::online(&mut rig, 0, "a");

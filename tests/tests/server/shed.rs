@@ -41,6 +41,7 @@ fn shed_agent_receives_calls_until_it_drains() {
     let (stream, _) = agents[0].called(&mut rig);
     agents[0].tell(&mut rig, rpc::Input::Drain);
     let refused = rig.ask(0, GET);
+    rig.await_reconnect();
     assert!(rig.text(refused).starts_with("HTTP/1.1 502 "), "a draining agent gets no new calls");
     agents[0].respond(&mut rig, stream, &[], true);
     assert!(rig.text(client).starts_with("HTTP/1.1 200 "), "the call in flight completes");

@@ -62,3 +62,23 @@ fn call_does_not_return_to_a_refusing_agent_after_waiting_for_routes() {
     rig.input(0, Input::Letter(Message::Worker(ToWorker::RetryRouting(call))));
     assert!(rig.text(client).starts_with("HTTP/1.1 503 "));
 }
+
+#[test]
+fn single_server_bridges_the_restart_of_an_agent() {
+    let post = "POST / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 0\r\n\r\n";
+    let mut rig = Rig::new(2);
+    rig.pass(Duration::from_secs(5));
+    let first = Agent::online(&mut rig, 0, "a");
+    rig.lose(first.at);
+    let client = rig.ask(1, post);
+    rig.pass(Duration::from_millis(1_900));
+    let mut second = Agent::online(&mut rig, 0, "a");
+    let (stream, _) = second.called(&mut rig);
+    second.respond(&mut rig, stream, &[], true);
+    assert!(rig.text(client).starts_with("HTTP/1.1 200 "));
+
+    rig.lose(second.at);
+    rig.pass(Duration::from_secs(2));
+    let late = rig.ask(1, post);
+    assert!(rig.text(late).contains("no_upstream"), "the agent is not expected any more");
+}

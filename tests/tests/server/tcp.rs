@@ -8,7 +8,7 @@ mod udp;
 
 use crate::server::kit::stream_events::{GET, body, credit, fields};
 use crate::server::kit::{
-    Agent, At, Cluster, Rig, data, default_config, instance_id, join_cluster,
+    Agent, At, Cluster, Rig, data, default_config, instance_id, join_running_cluster,
 };
 use http::{Method, StatusCode};
 use pico_core::Reason;
@@ -401,6 +401,7 @@ fn http_and_tcp_requests_reach_only_agents_of_their_protocol() {
     tcp.respond(&mut rig, stream, &[], false);
     assert_eq!(refusal(&mut rig, client), "502 bad_response");
     rig.lose(tcp.at);
+    rig.await_reconnect();
     let (client, raw) = (rig.ask(0, &format!("{CONNECT}{GET}")), direct(&mut rig));
     assert_eq!(refusal(&mut rig, client), "501 not_implemented");
     http.pump(&mut rig);
@@ -500,7 +501,7 @@ fn quotas_apply_before_the_service_is_dialed() {
 
 #[test]
 fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
-    let (mut rig, mut agent) = online(join_cluster);
+    let (mut rig, mut agent) = online(join_running_cluster);
     let client = direct(&mut rig);
     let stream = accept(&mut rig, &mut agent);
     rig.drain();

@@ -447,8 +447,11 @@ fn tenant_with_many_endpoints_evicts_no_traces_of_another() {
         site.tell(ToControlPlane::UpstreamChanged(
             Change::Remove(name.parse().unwrap(), target).into(),
         ));
-        site.pass(Duration::ZERO);
-        (0..100).for_each(|_| site.send(&name, "b"));
+    }
+    // Until then, the node would hold the requests for the agents' return.
+    site.pass(2 * SECOND);
+    for number in 0..100 {
+        (0..100).for_each(|_| site.send(&format!("b-{number}"), "b"));
     }
     site.pass(3 * SECOND);
     assert_eq!(site.explain("a0")["cause"], "service_unreachable");

@@ -290,8 +290,7 @@ impl Routing {
     /// the node's current routes, either immediately or after waiting for a route update.
     pub(super) fn find_upstream(&mut self, cx: &Context<'_>, call: Box<PendingCall>) {
         let routes = self.table.routes();
-        if cx.peers.is_empty() && self.pending_calls.expected_until(cx.now, &call, routes).is_none()
-        {
+        if cx.peers.is_empty() && !self.pending_calls.expects_agent(cx.now, &call, routes) {
             self.unrouted_calls.push_back(call);
         } else if let Err(call) = self.pending_calls.hold(cx.now, call, routes) {
             self.unrouted_calls.push_back(call);

@@ -2,8 +2,8 @@
 //!
 //! Gossip about a new endpoint reaches a node shortly after the agent is reported online. When an
 //! agent moves, a node may learn of the removal before the addition. Waiting avoids failing calls
-//! that would succeed a moment later. A node without peers expects no gossip, so it fails such
-//! calls immediately, unless it has just restarted and expects the endpoint's agent back.
+//! that would succeed a moment later. A node without peers expects no gossip, so it holds a call
+//! only if it expects the endpoint's agent back.
 
 use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
@@ -11,7 +11,7 @@ use crate::basics::time::Instant;
 use crate::node::control_plane::restart::ExpectedEndpoints;
 use crate::node::message::PendingCall;
 use crate::node::model::fair_shares::FairShares;
-use crate::routing::{Failure, RouteChange, RouteKey, Routes};
+use crate::routing::{FailedAttempt, Failure, RouteChange, RouteKey, Routes};
 
 /// The calls that are waiting for their endpoint to get an upstream, and the state that determines
 /// how long each may wait.
@@ -152,13 +152,19 @@ impl PendingCalls {
         self.calls.front().map(|held| held.deadline)
     }
 
+    /// Returns whether the call's agent has just left, or has not returned since the restart.
+    pub(super) fn expects_agent(&self, now: Instant, call: &PendingCall, routes: &Routes) -> bool {
+        let left_at = self.recently_offline.get(&call.endpoint);
+        // A worker can lose a tunnel before the routes do.
+        let is_tunnel_gone =
+            |tried: FailedAttempt| matches!(tried.failure, Failure::Stale | Failure::Unreached);
+        left_at.is_some_and(|at| now < *at + RECONNECT_WINDOW)
+            || call.tried.is_some_and(is_tunnel_gone)
+            || self.expected_until(now, call, routes).is_some()
+    }
+
     /// Returns until when a call waits for an agent that has not returned since the restart.
-    pub(super) fn expected_until(
-        &self,
-        now: Instant,
-        call: &PendingCall,
-        routes: &Routes,
-    ) -> Option<Instant> {
+    fn expected_until(&self, now: Instant, call: &PendingCall, routes: &Routes) -> Option<Instant> {
         let deadline = self.expected.deadline(now, &call.endpoint.id)?;
         let has_returned = !routes.upstreams(&call.endpoint).is_empty()
             || self.recently_offline.contains_key(&call.endpoint);
@@ -193,7 +199,7 @@ mod tests {
     use crate::basics::id::{ConnIds, InstanceId, Side, WorkerId};
     use crate::node::message::CallId;
     use crate::protocols::head::{Fields, RequestHead};
-    use crate::routing::{FailedAttempt, Target};
+    use crate::routing::Target;
     use http::Method;
 
     #[test]
