@@ -165,6 +165,16 @@ impl Server {
         Self { process, proxy, upstream, admin, gossip }
     }
 
+    /// Returns the flag with which another node joins this one.
+    pub fn join_flag(&self) -> String {
+        format!("--cluster.join={}", self.gossip)
+    }
+
+    /// Waits until the node knows another one, so that it no longer shuts down as the last node.
+    pub fn wait_for_peer(&mut self) {
+        self.process.wait_for("a peer", |line| line.contains("node found").then_some(()));
+    }
+
     /// Opens a connection to the proxy port.
     pub fn client(&self) -> Client {
         Client::connect(self.proxy)

@@ -309,11 +309,13 @@ fn request_is_proxied_and_server_and_agent_exit_cleanly(on: Pair) {
 }
 
 fn draining_node_stops_listening_while_requests_are_in_flight(on: Pair) {
-    // A single server would keep its ports open while it waits.
-    let seed = format!("--cluster.join={}", pico_sim::e2e::dead_address());
-    let mut server = Process::server_with(on.server, &[&seed]);
+    // Without a peer, the node would keep its ports open while it waits.
+    let peer = pico_sim::e2e::Server::start(on.server, &[]);
+    let mut server = Process::server_with(on.server, &[&peer.join_flag()]);
     let proxy = server.port("proxy");
     let upstream = server.port("upstream");
+    let mut log = server.stderr.as_mut().unwrap().lines();
+    assert!(log.any(|line| line.unwrap().contains("node found")));
     // This service never responds.
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = service.local_addr().unwrap().to_string();

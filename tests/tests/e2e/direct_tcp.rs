@@ -42,8 +42,10 @@ fn fixed_port_forwards_to_its_endpoint_and_stops_listening_on_drain(on: &Runtime
          - bind-addr: {db}\n    endpoint: db\n"
     );
     // A single server would not wait for an idle TCP connection.
-    let seed = format!("--cluster.join={}", reserved_address());
+    let peer = Server::start(on, &[]);
+    let seed = peer.join_flag();
     let mut server = Server::start(on, &["--config", &folder.write("pico.yaml", &config), &seed]);
+    server.wait_for_peer();
     server.process.wait_for("the port", |line| listening(line, "db").filter(|at| *at == db));
     let _agent = agent(on, &server, &service, &["--service.proxy-protocol", "v1"]);
 

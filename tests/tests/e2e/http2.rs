@@ -317,8 +317,9 @@ fn token_is_checked_per_stream_and_rejected_after_key_removal(on: Pair) {
 fn a_drain_loses_no_stream(on: Pair) {
     let service = Service::start("service");
     // A single server would not wait for event streams.
-    let seed = format!("--cluster.join={}", pico_sim::e2e::dead_address());
-    let mut server = Server::start(on.server, &["--drain-delay", "5s", &seed]);
+    let peer = Server::start(on.server, &[]);
+    let mut server = Server::start(on.server, &["--drain-delay", "5s", &peer.join_flag()]);
+    server.wait_for_peer();
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
     run(async {
         let client = Client::connect(server.proxy).await;

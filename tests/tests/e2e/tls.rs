@@ -302,8 +302,9 @@ fn stalled_handshakes_do_not_lock_out_other_clients(on: &'static Runtime) {
 
 fn drain_waits_for_a_pending_handshake(on: &'static Runtime) {
     // A single server would wait only briefly.
-    let seed = format!("--cluster.join={}", pico_sim::e2e::dead_address());
-    let mut rig = Rig::start(on, "drains", &["--drain-delay", "0s", &seed]);
+    let peer = Server::start(on, &[]);
+    let mut rig = Rig::start(on, "drains", &["--drain-delay", "0s", &peer.join_flag()]);
+    rig.server.wait_for_peer();
     let stream = TcpStream::connect(rig.server.proxy).unwrap();
     // Once a later connection has been served, the first one must have been accepted too.
     assert_eq!(call(&mut rig.connect()).unwrap(), "service");
