@@ -398,13 +398,18 @@ mod tests {
         lifecycle
     }
 
+    /// Returns the configuration of a node that never drains as the last one.
+    fn member_with_peers() -> NodeConfig {
+        NodeConfig { may_be_single: false, ..member_config() }
+    }
+
     fn actions(lifecycle: &mut Lifecycle) -> Vec<Action> {
         core::iter::from_fn(|| lifecycle.poll()).collect()
     }
 
     #[test]
     fn connections_close_only_once_every_worker_is_idle() {
-        let mut lifecycle = draining(member_config());
+        let mut lifecycle = draining(member_with_peers());
         assert!(matches!(actions(&mut lifecycle)[..], [.., Action::Broadcast(ToWorker::Drain)]));
         lifecycle.on_worker_idle(NOW, WorkerId(0));
         lifecycle.on_worker_idle(NOW, WorkerId(0));
@@ -416,7 +421,7 @@ mod tests {
 
     #[test]
     fn member_stops_only_after_it_has_left_its_cluster() {
-        let mut lifecycle = draining(member_config());
+        let mut lifecycle = draining(member_with_peers());
         lifecycle.close_all(NOW);
         lifecycle.on_worker_closed(1);
         lifecycle.on_worker_closed(2);
