@@ -35,7 +35,7 @@ impl Call {
                 if let Some(credit) = &mut self.relay_credit {
                     credit.on_granted(more);
                     // A relay keeps no copy of the body, so any retry is now up to the entry node.
-                    // Only the search for a resumable connection would ignore that.
+                    // A resumption drops its head, because it would otherwise try the next tunnel.
                     self.retry_request.take_if(|_| self.record.is_resumption);
                 } else if extra > 0 {
                     out.push_back(Action::ToCaller(StreamEvent::Credit(extra)));

@@ -33,7 +33,7 @@ pub(in crate::node) struct AccessChanges {
     pub(in crate::node) total: usize,
     pub(in crate::node) warnings: Warnings,
     pub(in crate::node) has_side_effects: bool,
-    /// Whether any change is more than a change of the entries in a list.
+    /// Whether any address has changed in more than the entries of a list, such as its users.
     pub(in crate::node) is_major: bool,
 }
 

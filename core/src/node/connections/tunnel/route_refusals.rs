@@ -43,7 +43,7 @@ impl RouteRefusals {
     }
 }
 
-/// The time in which the entry node's retries arrive, even after a lost packet.
+/// How long a refusal is remembered. The entry node's retry arrives within this time.
 const LIFETIME: Duration = Duration::from_secs(2);
 /// The number of refusals that a link remembers. Each is needed for only one round trip.
 const REFUSALS_MAX: usize = 32;
