@@ -78,7 +78,11 @@ impl Net {
         let to_fault = flow.hits.front().map_or(u64::MAX, |(byte, _)| byte - flow.sent);
         let most = outbox.len().min(capacity).min(narrow(to_fault));
         flow.blocked = capacity < outbox.len();
-        if most == 0 {
+        // Silly window avoidance (RFC 1122, section 4.2.3.4). Without it, the segments of a long
+        // transfer that its window limits would split until each has one byte.
+        let awaits_window =
+            flow.blocked && capacity < SEGMENT_BYTES && !flow.window_updates.is_empty();
+        if most == 0 || awaits_window {
             flow.wake_writer(socket, events);
             return Ok(0);
         }
@@ -492,3 +496,6 @@ impl Net {
 const LONG_DELAY: Duration = Duration::from_millis(1_400);
 /// The delay from which a partition or a degraded link counts as damage.
 pub(super) const FAULT_DELAY: Duration = Duration::from_millis(500);
+
+/// The smallest part of a window that a blocked writer fills while more of it is about to open.
+const SEGMENT_BYTES: usize = 1_460;

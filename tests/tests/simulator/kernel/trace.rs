@@ -174,4 +174,4 @@ fn external_message_has_no_cause() {
     assert_eq!(found, [("Letter(7)", None)]);
 }
 
-const PINNED: &str = "3c7dc90fca04d4be";
+const PINNED: &str = "b7b7ae076c243b65";
