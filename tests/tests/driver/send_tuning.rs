@@ -80,11 +80,12 @@ fn light_traffic_does_not_lower_the_unsent_data_limit() {
 }
 
 #[test]
-fn only_tunnels_to_other_machines_are_tuned() {
+fn other_sockets_keep_100_ms_of_unsent_data_and_their_congestion_control() {
     let local = ["127.0.0.1", "::1", "::ffff:127.0.0.1"].map(|peer| (peer, Some(60)));
     for (peer, rtt) in local.into_iter().chain([(REMOTE, None)]) {
         let mut sender = Sender::new(peer, rtt);
-        assert_eq!(sender.run(2, true), 128, "{peer}");
+        assert_eq!(sender.run(2, false), 128, "{peer}");
+        assert_eq!([2, 1, 20].map(|mbit| sender.run(mbit, true)), [24, 16, 128], "{peer}");
         assert!(!sender.uses_bbr() && !sender.marks(8192), "{peer}");
     }
 }

@@ -3,6 +3,7 @@
 //! The credit of a body's consumer is tuned for the next hop's round trip. A distant client needs
 //! a window for its own round trip, or each of the two windows keeps the other small.
 
+use crate::basics::backlog::Backlog;
 use crate::basics::memory::Growth;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -13,6 +14,7 @@ use crate::basics::time::Instant;
 pub(super) struct ReadAhead {
     bytes: usize,
     growth: Growth,
+    backlog: Backlog,
     /// The bytes that the consumer has taken since the last call of [`Self::tune`].
     delivered: usize,
     /// The bytes that the consumer has taken since `sample_start`.
@@ -37,8 +39,15 @@ pub(super) enum RoundTrip {
 }
 
 impl ReadAhead {
-    pub(super) const fn new(now: Instant, growth: Growth) -> Self {
-        Self { bytes: 0, growth, delivered: 0, sample_bytes: 0, sample_start: now }
+    pub(super) fn new(now: Instant, growth: Growth) -> Self {
+        Self {
+            bytes: 0,
+            growth,
+            backlog: Backlog::default(),
+            delivered: 0,
+            sample_bytes: 0,
+            sample_start: now,
+        }
     }
 
     pub(super) const fn bytes(&self) -> usize {
@@ -50,17 +59,20 @@ impl ReadAhead {
     }
 
     /// Grows the window if it may be limiting the client, and shrinks it if memory has become
-    /// scarce. With a `backlog`, the consumer is the bottleneck.
-    pub(super) fn tune(&mut self, conditions: Conditions, backlog: usize) {
+    /// scarce or the consumer is the bottleneck. `unread` bytes are waiting for the consumer.
+    pub(super) fn tune(&mut self, conditions: Conditions, unread: usize) {
         let Conditions { now, round_trip, initial_window, window_max } = conditions;
         let delivered = core::mem::take(&mut self.delivered);
-        let allowance = self.growth.allowance();
+        let useful =
+            self.backlog.limit_window(now, delivered, initial_window + self.bytes, round_trip);
+        self.backlog.update(now, unread, initial_window + self.bytes);
+        let allowance = self.growth.allowance().min(useful.saturating_sub(initial_window));
         // Credit cannot be revoked, so only the part of the window that has been used can go.
         self.bytes -= self.bytes.saturating_sub(allowance).min(delivered / 2);
 
         self.sample_bytes = self.sample_bytes.saturating_add(delivered);
         let size = initial_window + self.bytes;
-        if backlog == 0 && self.sample_bytes >= size / 2 {
+        if unread == 0 && self.sample_bytes >= size / 2 {
             let halves = u32::try_from(self.sample_bytes / (size / 2)).unwrap_or(u32::MAX);
             if now.since(self.sample_start) / halves < round_trip.saturating_mul(GROWTH_RTTS) {
                 let wanted = size.saturating_mul(GROWTH_FACTOR).min(window_max);

@@ -4,8 +4,8 @@ use super::frame::Kind;
 use super::machine::Machine;
 use super::stream::{FairnessGroup, Stage};
 use crate::basics::id::StreamId;
+use crate::basics::prelude::*;
 use crate::basics::varint;
-use core::time::Duration;
 
 impl<T: Copy> Machine<T> {
     /// Enlarges a stream's receive window as soon as a request without a body is sent on a
@@ -14,7 +14,7 @@ impl<T: Copy> Machine<T> {
     /// cannot starve active ones.
     pub(super) fn grow_window_early(&mut self, id: StreamId) {
         if self.is_high_latency() && self.is_growth_below_fraction(id, 4) {
-            self.grow_window(id, self.limits.window_bytes);
+            self.grow_window(id, self.limits.window_bytes, usize::MAX);
             self.grant_credit(id);
         }
     }
@@ -29,6 +29,8 @@ impl<T: Copy> Machine<T> {
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.receive_window.size();
         let enough = if early { size / 4 } else { size };
+        let rtt = self.heartbeat.rtt.unwrap_or_default();
+        let useful = stream.receive_window.useful_size(self.clock.now(), count, rtt);
         let sample = stream.receive_window.on_consumed(count, enough, self.clock.now());
         if stream.is_response_declined && !stream.has_unconsumed_request() {
             return self.end_abandoned_call(id);
@@ -36,17 +38,21 @@ impl<T: Copy> Machine<T> {
         if stream.inbound == Stage::Ended {
             return;
         }
-        if let Some(growth) = &mut stream.receive_growth {
+        let grown = size - self.limits.window_bytes;
+        if grown > 0 {
+            let allowance =
+                stream.receive_growth.as_ref().map_or(grown, |growth| growth.allowance());
+            let allowed = allowance.min(useful.saturating_sub(self.limits.window_bytes));
             // Withhold at most half of the credit, so that the sender keeps making progress.
-            let grown = size - self.limits.window_bytes;
-            let excess = grown.saturating_sub(growth.allowance());
-            let shrunk = stream.receive_window.shrink(excess.min(count / 2));
-            growth.set(grown - shrunk);
+            let shrunk = stream.receive_window.shrink(grown.saturating_sub(allowed).min(count / 2));
+            if let Some(growth) = &mut stream.receive_growth {
+                growth.set(grown - shrunk);
+            }
             self.window_growth -= shrunk;
         }
-        let most = self.heartbeat.rtt.unwrap_or_default().saturating_mul(WINDOW_GROWTH_RTTS);
+        let most = rtt.saturating_mul(WINDOW_GROWTH_RTTS);
         if let Some((taken, _)) = sample.filter(|(_, span)| *span <= most) {
-            self.grow_window(id, taken);
+            self.grow_window(id, taken, useful);
         }
         self.grant_credit(id);
         if sample.is_some_and(|(_, span)| span > most) {
@@ -57,17 +63,18 @@ impl<T: Copy> Machine<T> {
     /// Grows a stream's receive window after `taken` bytes were consumed quickly. The window must
     /// grow faster than TCP's congestion window, or TCP would mistake the flow-control limit for
     /// the path's capacity and be slow to recover.
-    fn grow_window(&mut self, id: StreamId, taken: usize) {
+    fn grow_window(&mut self, id: StreamId, taken: usize, useful_size: usize) {
         let spare_budget = self.remaining_window_budget();
         let plenty = self.is_growth_below_fraction(id, 2);
         let Some(stream) = self.streams.get(id) else { return };
         let size = stream.receive_window.size();
         let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
-        let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare_budget);
+        let size_max = self.limits.window_bytes_max.min(useful_size);
+        let more = wanted.min(size_max.saturating_sub(size)).min(spare_budget);
         let mut more = self.cap_growth_to_group_share(&stream.group, more);
         let Some(stream) = self.streams.get_mut(id).filter(|_| more > 0) else { return };
         if stream.receive_growth.is_none() {
-            stream.receive_growth = self.accounting.new_growth(stream);
+            stream.receive_growth = self.accounting.new_growth(stream).map(Box::new);
         }
         if let Some(growth) = &mut stream.receive_growth {
             let grown = size - self.limits.window_bytes;

@@ -293,7 +293,6 @@ impl<T: Copy> Machine<T> {
         let mut stream = Box::new(Stream {
             tag,
             group: None,
-            is_inbound_call: outbound == Stage::Head,
             inbound,
             outbound,
             receive_window: ReceiveWindow::new(self.limits.window_bytes),
@@ -310,7 +309,9 @@ impl<T: Copy> Machine<T> {
             transport,
             is_response_declined: false,
         });
-        if let Some(credit) = credit_action(id, &mut stream, &self.limits, &self.accounting) {
+        if let Some(credit) =
+            credit_action(self.clock.now(), id, &mut stream, &self.limits, &self.accounting)
+        {
             self.actions.push_back(credit);
         }
         self.streams.insert(id, stream);
@@ -321,7 +322,13 @@ impl<T: Copy> Machine<T> {
     /// finished sending.
     pub(super) fn emit_send_credit(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id) {
-            self.actions.extend(credit_action(id, stream, &self.limits, &self.accounting));
+            self.actions.extend(credit_action(
+                self.clock.now(),
+                id,
+                stream,
+                &self.limits,
+                &self.accounting,
+            ));
         }
     }
 

@@ -44,8 +44,8 @@ impl Accounting {
     }
 
     /// Creates an empty reservation for one of a stream's windows.
-    pub(super) fn new_growth<T>(&self, stream: &Stream<T>) -> Option<Box<Growth>> {
-        self.of(stream).map(|(budget, account)| Box::new(Growth::new(budget, account)))
+    pub(super) fn new_growth<T>(&self, stream: &Stream<T>) -> Option<Growth> {
+        self.of(stream).map(|(budget, account)| Growth::new(budget, account))
     }
 }
 

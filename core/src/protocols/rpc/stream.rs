@@ -2,6 +2,8 @@
 
 use super::Reset;
 use super::hello::CREDIT_MAX;
+use super::send_credit::SendGrowth;
+use crate::basics::backlog::Backlog;
 use crate::basics::memory::Growth;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -44,8 +46,6 @@ pub(super) type FairnessGroup = Option<Arc<[u8]>>;
 pub(super) struct Stream<T> {
     pub(super) tag: Option<T>,
     pub(super) group: FairnessGroup,
-    /// Whether the peer has opened the call, so that the local side sends the response.
-    pub(super) is_inbound_call: bool,
     /// The stage of the data that is received from the peer.
     pub(super) inbound: Stage,
     /// The stage of the data that is sent to the peer. It advances when data is submitted, even if
@@ -55,7 +55,7 @@ pub(super) struct Stream<T> {
     /// The reservation for the growth of the receive window, once the window has grown.
     pub(super) receive_growth: Option<Box<Growth>>,
     /// The reservation for send credit and queued data beyond one initial window.
-    pub(super) send_growth: Option<Box<Growth>>,
+    pub(super) send_growth: Option<Box<SendGrowth>>,
     /// The number of body bytes that the local side has submitted for sending.
     pub(super) bytes_submitted: u64,
     /// The remaining send credit: the number of body bytes that the local side may still send.
@@ -162,20 +162,18 @@ pub(super) struct ReceiveWindow {
     /// consumed byte, to exclude the sender's processing time.
     consumed_in_sample: usize,
     sample_start: Option<Instant>,
-    /// When the consumer fell behind, meaning that unread data came to exceed an eighth of the
-    /// window.
-    backlog_since: Option<Instant>,
+    backlog: Backlog,
 }
 
 impl ReceiveWindow {
-    pub(super) const fn new(size: usize) -> Self {
+    pub(super) fn new(size: usize) -> Self {
         Self {
             size,
             remaining_credit: size,
             unread: 0,
             consumed_in_sample: 0,
             sample_start: None,
-            backlog_since: None,
+            backlog: Backlog::default(),
         }
     }
 
@@ -192,13 +190,17 @@ impl ReceiveWindow {
     pub(super) fn on_received(&mut self, count: usize, now: Instant) {
         self.remaining_credit = self.remaining_credit.saturating_sub(count);
         self.unread += count;
-        if self.has_backlog() {
-            self.backlog_since.get_or_insert(now);
-        }
+        self.backlog.update(now, self.unread, self.size);
     }
 
-    const fn has_backlog(&self) -> bool {
-        self.unread > self.size / 8
+    /// Returns the largest size that the consumer can use, given that it is taking `count` bytes.
+    pub(super) fn useful_size(
+        &mut self,
+        now: Instant,
+        count: usize,
+        round_trip: Duration,
+    ) -> usize {
+        self.backlog.limit_window(now, count.min(self.unread), self.size, round_trip)
     }
 
     /// Records that `count` bytes were consumed. Returns a sample for window auto-tuning once at
@@ -220,11 +222,8 @@ impl ReceiveWindow {
         self.unread -= count;
         self.consumed_in_sample = self.consumed_in_sample.saturating_add(count);
         let span = now.since(*self.sample_start.get_or_insert(now));
-        if self.has_backlog() {
-            return None;
-        }
-        let waited = now.since(self.backlog_since.take().unwrap_or(now));
-        if self.consumed_in_sample < enough {
+        let waited = self.backlog.update(now, self.unread, self.size).unwrap_or_default();
+        if self.backlog.exists() || self.consumed_in_sample < enough {
             return None;
         }
         self.sample_start = Some(now);

@@ -7,6 +7,7 @@ use super::ready::{ReadyQueue, Token};
 use super::sockets::scheduler::ScheduleState;
 use super::udp::{ServiceSocket, Udp};
 use crate::sys::platform::{Platform, Stream};
+use crate::sys::receive_limit::ReceiveLimit;
 use crate::sys::retransmit_limit::RetransmitLimit;
 use crate::sys::send_tuning::SendTuning;
 use crate::sys::{last_write, listen, notsent_lowat};
@@ -31,6 +32,7 @@ pub(crate) struct Connection<P: Platform> {
     write_waker: Waker,
     pub(crate) schedule_state: ScheduleState,
     send_tuning: SendTuning,
+    receive_limit: ReceiveLimit,
     retransmit_limit: RetransmitLimit,
     close_mode: CloseMode,
     /// How the peer has gone, if that was found out without reading.
@@ -90,6 +92,7 @@ impl<P: Platform> Connection<P> {
             write_waker: ready.waker(Token::Write(conn)),
             schedule_state: ScheduleState::default(),
             send_tuning: SendTuning::default(),
+            receive_limit: ReceiveLimit::default(),
             retransmit_limit: RetransmitLimit::default(),
             close_mode: CloseMode::Framed,
             disconnect: None,
@@ -99,6 +102,7 @@ impl<P: Platform> Connection<P> {
     /// Polls a pending connect, or reads into `buffer` if the state machine has read capacity.
     pub(crate) fn read(
         &mut self,
+        now: Instant,
         turn: u64,
         capacity: usize,
         buffer: &mut ReadBuffer,
@@ -139,9 +143,16 @@ impl<P: Platform> Connection<P> {
             let io = service.io(udp, &self.read_waker);
             return self.channel.read(&mut self.schedule_state.usage.meter(turn, io), capacity);
         }
+        let read_before = self.schedule_state.usage.bytes_read_in(turn);
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         let found = channel.read(&mut io, capacity);
         drop(io);
+        let count = self.schedule_state.usage.bytes_read_in(turn) - read_before;
+        if let Socket::Open(stream) = &self.socket
+            && count > 0
+        {
+            self.receive_limit.record_read(now, count, || stream.socket());
+        }
         if let (Ok(Event::Open), Socket::Open(stream)) = (&found, &self.socket) {
             self.channel.record_local_address(|| {
                 let local = stream.socket().local_addr().ok()?.as_socket()?;

@@ -481,6 +481,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
     fn read(&mut self, host: &H, conn: ConnId) -> Result<Event, Stop> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let found = connection.read(
+            self.now,
             self.scheduler.turn(),
             host.read_capacity(conn),
             &mut self.buffer,

@@ -14,6 +14,7 @@ pub(crate) mod memory;
 pub(crate) mod notsent_lowat;
 pub mod platform;
 pub mod private;
+pub mod receive_limit;
 pub mod reload;
 pub(crate) mod retransmit_limit;
 pub mod send_tuning;

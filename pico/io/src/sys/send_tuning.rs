@@ -1,7 +1,7 @@
-//! Adapts the kernel's send queue and congestion control to the link that a tunnel crosses.
+//! Adapts the kernel's send queue and congestion control to the link that a socket crosses.
 //!
 //! All calls of a tunnel share one socket, so they wait behind each other's unsent data and share
-//! one congestion window. On systems without the socket options, this has no effect.
+//! one congestion window. On any other socket, unsent data only delays a live stream. On systems without the socket options, this has no effect.
 
 use super::congestion::Congestion;
 use super::notsent_lowat::{self, DEFAULT_LIMIT, NotSentLowat};
@@ -17,13 +17,15 @@ pub struct SendTuning {
     lowat: NotSentLowat,
     /// The bytes written since the last check of whether the socket is a remote tunnel.
     bytes_since_check: u32,
-    /// Present if the socket is a tunnel to another machine.
+    has_blocked: bool,
+    /// Present if the socket is a tunnel to another machine, or has blocked.
     queue_limit: Option<Box<SendQueueLimit>>,
     congestion: Congestion,
 }
 
-/// Limits the unsent data in the kernel to what the link sends in [`TARGET_QUEUE_TIME`].
+/// Limits the unsent data in the kernel to what the link sends in a target time.
 struct SendQueueLimit {
+    is_remote_tunnel: bool,
     limit: u32,
     /// The start of the current measurement period.
     period_start: Instant,
@@ -51,7 +53,7 @@ impl SendTuning {
         let before = self.limit();
         self.lowat.record_write(now, count, &min_rtt);
         let count = u32::try_from(count).unwrap_or(u32::MAX);
-        if let Some(queue) = &mut self.queue_limit {
+        if let Some(queue) = self.queue_limit.as_mut().filter(|queue| queue.is_remote_tunnel) {
             if self.lowat.raised_limit().is_some() {
                 self.congestion.restore(&socket());
             } else if queue.blocked && is_contended() {
@@ -64,7 +66,11 @@ impl SendTuning {
             && !peer.to_canonical().is_loopback()
             && min_rtt().is_some()
         {
-            self.queue_limit = Some(Box::new(SendQueueLimit::new(now)));
+            self.queue_limit = Some(Box::new(SendQueueLimit::new(now, true)));
+        } else if let Some(queue) = &mut self.queue_limit {
+            queue.record_write(now, count);
+        } else if self.has_blocked {
+            self.queue_limit = Some(Box::new(SendQueueLimit::new(now, false)));
         }
         if self.limit() != before {
             notsent_lowat::set(&socket(), self.limit());
@@ -73,6 +79,7 @@ impl SendTuning {
 
     /// Records that the socket accepted no data.
     pub fn record_blocked(&mut self) {
+        self.has_blocked = true;
         if let Some(queue) = &mut self.queue_limit {
             queue.blocked = true;
         }
@@ -125,9 +132,10 @@ impl SendTuning {
 }
 
 impl SendQueueLimit {
-    const fn new(now: Instant) -> Self {
+    const fn new(now: Instant, is_remote_tunnel: bool) -> Self {
         Self {
-            limit: LIMIT_INITIAL,
+            is_remote_tunnel,
+            limit: if is_remote_tunnel { LIMIT_INITIAL } else { DEFAULT_LIMIT },
             period_start: now,
             written: 0,
             blocked: false,
@@ -155,9 +163,11 @@ impl SendQueueLimit {
 
     /// Returns the limit for a link that needs `span` for this period's bytes.
     fn measured_limit(&self, span: Duration) -> u32 {
-        let bytes = u128::from(self.written) * TARGET_QUEUE_TIME.as_millis() / span.as_millis();
+        let target = if self.is_remote_tunnel { TUNNEL_QUEUE_TIME } else { QUEUE_TIME };
+        let least = if self.is_remote_tunnel { LIMIT_STEP } else { LIMIT_MIN };
+        let bytes = u128::from(self.written) * target.as_millis() / span.as_millis();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        (bytes - bytes % LIMIT_STEP).clamp(LIMIT_STEP, DEFAULT_LIMIT)
+        (bytes - bytes % LIMIT_STEP).clamp(least, DEFAULT_LIMIT)
     }
 }
 
@@ -173,13 +183,17 @@ fn send_with_eor(_: &Socket, _: &[IoSlice<'_>]) -> io::Result<usize> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// The time that the unsent data should last. Linux wakes the writer when half of it is left.
-const TARGET_QUEUE_TIME: Duration = Duration::from_millis(20);
+/// The time that a tunnel's unsent data should last. Linux wakes the writer when half of it is left.
+const TUNNEL_QUEUE_TIME: Duration = Duration::from_millis(20);
+/// The same for any other socket. There can be thousands of those, so they wake less often.
+const QUEUE_TIME: Duration = Duration::from_millis(100);
+/// The minimum limit on the unsent bytes of such a socket.
+const LIMIT_MIN: u32 = 16 * 1024;
 /// The minimum length of a throughput measurement period.
 const MEASUREMENT_PERIOD: Duration = Duration::from_millis(100);
-/// The limit on unsent bytes before the first measurement.
+/// A tunnel's limit on unsent bytes before the first measurement.
 const LIMIT_INITIAL: u32 = 16 * 1024;
-/// The minimum limit on unsent bytes. Measurements are rounded to it, which saves system calls.
+/// A tunnel's minimum limit on unsent bytes. Measurements are rounded to it, which saves system calls.
 const LIMIT_STEP: u32 = 4 * 1024;
 /// The minimum number of bytes from one `MSG_EOR` to the next.
 const EOR_INTERVAL_BYTES: usize = 4 * 1024;
