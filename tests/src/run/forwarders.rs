@@ -49,33 +49,46 @@ impl Run {
     /// Starts a forwarder for a connection, and returns how its client connects to it.
     pub(super) fn add_forwarder(&mut self, process: ProcessId, id: u64) -> Opening {
         let number = u16::try_from(self.forwarders.len() + 1).expect("there are few connections");
-        let endpoint = &self.work.endpoints[self.tcp_plans().of(id).endpoint];
+        let endpoint = self.tcp_plans().of(id).endpoint;
         let budget = MemoryBudget::new(if id.is_multiple_of(4) { 0 } else { 32 << 20 });
-        let options = Options {
-            endpoint: endpoint.parse().expect("the generated name is valid"),
-            server: Server { host: NAME.into(), port: PORTS[0].1, prefix: String::new() },
-            transport: self.transport(),
-            proxy: None,
-            token: self
-                .tcp_credentials(id)
-                .map(|header| BearerToken(header.replace("Bearer ", ""))),
-            grace_period: Duration::ZERO,
-            memory_budget: budget.clone(),
-        };
-        let handshake_timeout = Duration::from_secs(30);
-        let limits = Arc::new(Limits { handshake_timeout, ..(*self.limits()).clone() });
+        let token =
+            self.tcp_credentials(id).map(|header| BearerToken(header.replace("Bearer ", "")));
+        let host = self.client_of(id);
+        let name = format!("{}/forward-{id}", host.name());
         let location = Location { process, address: Address::Worker(WorkerId(number)) };
-        let name = format!("{}/forward-{id}", self.client_of(id).name());
-        let machine = self
-            .world
-            .add_machine(location, &name, |seed, _| Forwarder::new(options, seed.clone(), limits));
-        self.enable_tls_client(machine);
-        let to = SocketAddr::new(self.client_of(id).ip(), 10_000 + number);
+        let machine = self.start_forwarder(location, &name, endpoint, token, budget.clone());
+        let to = SocketAddr::new(host.ip(), 10_000 + number);
         self.world.listen(to, Port::Proxy, vec![machine]);
         self.forwarders.insert(id, Forwarding { machine, budget, reports: Vec::new() });
         // To a client, the forwarder's port behaves like a fixed port.
         let (way, transport) = (TcpWay::FixedPort, Transport::Plain);
         Opening { id, way, to, transport, bytes: Vec::new(), host: String::new() }
+    }
+
+    /// Starts a forwarder for the endpoint with the index `endpoint`.
+    pub(super) fn start_forwarder(
+        &mut self,
+        location: Location,
+        name: &str,
+        endpoint: usize,
+        token: Option<BearerToken>,
+        memory_budget: MemoryBudget,
+    ) -> MachineId {
+        let options = Options {
+            endpoint: self.work.endpoints[endpoint].parse().expect("the generated name is valid"),
+            server: Server { host: NAME.into(), port: PORTS[0].1, prefix: String::new() },
+            transport: self.transport(),
+            proxy: None,
+            token,
+            grace_period: Duration::ZERO,
+            memory_budget,
+        };
+        let handshake_timeout = Duration::from_secs(30);
+        let limits = Arc::new(Limits { handshake_timeout, ..(*self.limits()).clone() });
+        let machine = self
+            .world
+            .add_machine(location, name, |seed, _| Forwarder::new(options, seed.clone(), limits));
+        self.enable_tls_client(machine)
     }
 
     /// Runs until the forwarders have delivered what their clients left behind, or have given up.

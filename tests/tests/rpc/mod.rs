@@ -10,4 +10,3 @@ mod tables;
 mod tunnel;
 mod vectors;
 mod window_growth;
-mod windows;

@@ -24,3 +24,4 @@ mod swarm;
 mod tcp;
 mod tls;
 mod tokens;
+mod transfers;
