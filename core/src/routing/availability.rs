@@ -48,6 +48,11 @@ impl Routes {
         self.responsive.set(key, target, count)
     }
 
+    /// Returns `true` if any endpoint has a silent tunnel on any node.
+    pub(crate) fn has_silent_tunnels(&self) -> bool {
+        !self.responsive.is_empty()
+    }
+
     /// Returns the availability of the targets of `endpoint`.
     #[inline]
     pub(crate) fn availability(&self, endpoint: &RouteKey) -> EndpointAvailability<'_> {

@@ -25,6 +25,10 @@ impl TargetTable {
         previous
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the numbers of an endpoint's targets, if there are any.
     #[inline]
     pub(super) fn get(&self, endpoint: &RouteKey) -> Option<&BTreeMap<Target, u32>> {

@@ -1,6 +1,7 @@
 //! Helpers for running simulator cases and inspecting the clients' results.
 
-use pico_sim::actors::{Client, Outcome, Record};
+use core::time::Duration;
+use pico_sim::actors::{Arrival, Client, Outcome, Record, Service};
 use pico_sim::case::{Case, Role};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
@@ -27,4 +28,31 @@ pub(crate) fn records(run: &Run) -> Vec<&Record> {
 /// Returns whether a request received a complete response.
 pub(crate) fn complete(record: &Record) -> bool {
     matches!(record.outcome, Outcome::Complete { .. })
+}
+
+/// Returns the services' records of all requests that have reached them.
+pub(crate) fn arrivals(run: &Run) -> Vec<&Arrival> {
+    let machines = run.instances.of(Role::Service).map(|instance| instance.machines[0]);
+    machines.flat_map(|machine| run.world.host::<Service>(machine).arrivals()).collect()
+}
+
+/// Returns the longest time for which no service has received a datagram from one of the players
+/// that send more than one per second.
+pub(crate) fn longest_udp_gap(run: &Run) -> Duration {
+    let arrivals = run.udp_arrivals().flat_map(|(_, arrivals)| arrivals);
+    let mut arrivals: Vec<_> = arrivals
+        .filter(|arrival| arrival.client % 2 == 0 && run.udp_player(arrival.client).is_some())
+        .map(|arrival| (arrival.client, arrival.at))
+        .collect();
+    arrivals.sort();
+    let gaps = arrivals.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+    gaps.map(|pair| pair[1].1.since(pair[0].1)).max().expect("the players have sent datagrams")
+}
+
+/// Runs a case without recording its trace, and asserts that no invariant is violated.
+pub(crate) fn play_untraced(case: Case) -> Run {
+    let mut run = Run::new(case, Trace::default());
+    run.run_to_end();
+    assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
+    run
 }

@@ -1,25 +1,21 @@
 //! Silent agents, nodes and links in a cluster.
 
-use crate::simulator::kit::{complete, records, template};
+use crate::simulator::kit::{
+    arrivals, complete, longest_udp_gap, play_untraced, records, template,
+};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::Event;
 use pico_sim::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
-use pico_sim::kernel::Trace;
+use pico_sim::effort;
 use pico_sim::run::Run;
+use std::collections::BTreeMap;
 
 const AVOIDED: u8 = 43;
 const FAULT_AT: Span = Span::secs(19);
 
 fn silent_agent() -> Case {
     template("silent-agent")
-}
-
-fn live(case: Case) -> Run {
-    let mut run = Run::new(case, Trace::default());
-    run.run_to_end();
-    assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
-    run
 }
 
 fn cut(from: &str, to: &str, both: bool) -> Fault {
@@ -37,7 +33,7 @@ fn silences(run: &Run) -> usize {
 
 /// Asserts that the fault has swallowed requests, but none that began more than 2 s after it.
 fn assert_avoided_in_time(name: &str, case: Case) {
-    let run = live(case);
+    let run = play_untraced(case);
     let mut lost = records(&run);
     lost.retain(|record| {
         !complete(record) || record.ended.since(record.began) > Duration::from_millis(2_500)
@@ -75,8 +71,145 @@ fn tcp_connections_avoid_a_frozen_agent() {
     case.shape.tcp_ways = [TcpWay::FixedPort].into();
     case.load.requests = 120;
     case.load.every = Span::millis(300);
-    let run = live(case);
+    let run = play_untraced(case);
     assert!(run.verdicts.report().has_judged(AVOIDED) && silences(&run) > 0);
+}
+
+/// Returns the cases in which a route goes silent for 8 s while another one responds.
+fn silent_routes() -> Vec<(&'static str, Case)> {
+    let with = |change: fn(&mut Case)| {
+        let mut case = silent_agent();
+        change(&mut case);
+        case
+    };
+    vec![
+        ("frozen agent", silent_agent()),
+        ("single server", with(|case| case.shape.nodes = 1)),
+        ("HTTP/2", with(|case| case.shape.http2 = true)),
+        ("round trip of 100 ms", with(|case| case.link.latency = Span::millis(50))),
+        ("one tunnel each", with(|case| case.shape.tunnels = 1)),
+        (
+            "both agents at another node",
+            with(|case| {
+                case.shape.nodes = 2;
+                case.shape.client_only_nodes = 1;
+            }),
+        ),
+        (
+            "shortcuts",
+            with(|case| {
+                case.shape.shortcut_requests = 3;
+                case.shape.client_only_nodes = 1;
+            }),
+        ),
+        ("tunnels", with(|case| case.faults = vec![cut("agent-0", "nodes", false)])),
+        (
+            "link",
+            with(|case| {
+                case.faults = vec![cut("node-2", "node-0", true)];
+                case.shape.client_only_nodes = 1;
+            }),
+        ),
+    ]
+}
+
+/// Returns the requests that have reached services more than once.
+fn duplicates(run: &Run) -> Vec<u64> {
+    let mut counts = BTreeMap::<u64, usize>::new();
+    for arrival in arrivals(run) {
+        *counts.entry(arrival.id).or_default() += 1;
+    }
+    counts.into_iter().filter(|(_, count)| *count > 1).map(|(id, _)| id).collect()
+}
+
+fn is_safe(run: &Run, id: u64) -> bool {
+    matches!(run.work.plan(id).method, "GET" | "HEAD")
+}
+
+#[test]
+fn swallowed_safe_request_is_sent_again_within_three_seconds() {
+    let seeds = 1..=effort::of(1, 3, 20);
+    let cases = seeds.flat_map(|seed| {
+        silent_routes().into_iter().map(move |(name, case)| (name, Case { seed, ..case }))
+    });
+    effort::on_all_cores(cases, |(name, case)| {
+        let name = format!("{name}, seed {}", case.seed);
+        let run = play_untraced(case);
+        let arrivals = arrivals(&run);
+        for record in records(&run).into_iter().filter(|record| is_safe(&run, record.id)) {
+            let own = arrivals.iter().filter(|arrival| arrival.id == record.id);
+            let sent_last = own.map(|arrival| arrival.began).filter(|at| *at <= record.ended).max();
+            let waited = sent_last.map(|at| at.since(record.began));
+            assert!(
+                waited.is_some_and(|waited| waited <= Duration::from_secs(3)),
+                "{name}: {record:?}"
+            );
+            assert!(complete(record), "{name}: {record:?}");
+            assert!(
+                record.ended.since(record.began) < Duration::from_secs(4),
+                "{name}: {record:?}"
+            );
+        }
+        // The silence ends before any heartbeat times out, so no request is retried.
+        assert!(duplicates(&run).into_iter().all(|id| is_safe(&run, id)), "{name}");
+    });
+}
+
+#[test]
+fn udp_flow_moves_from_a_silent_link_to_another_tunnel_of_its_agent() {
+    let mut case = template("udp");
+    case.heal = Span::secs(80);
+    case.load.requests = 0;
+    let calm = longest_udp_gap(&play_untraced(Case { faults: Vec::new(), ..case.clone() }));
+    for (from, to) in [("node-0", "node-1"), ("agents", "node-0")] {
+        let mut fault = cut(from, to, true);
+        if let Fault::Cut { at, lasts, .. } = &mut fault {
+            *at = Span::secs(50);
+            *lasts = Span::secs(15);
+        }
+        // Invariant 42 checks that the players keep their replicas and source ports.
+        let run = play_untraced(Case { faults: vec![fault], ..case.clone() });
+        let gap = longest_udp_gap(&run);
+        assert!(silences(&run) > 0, "{from} to {to}: the fault had no effect");
+        assert!(
+            gap <= calm + Duration::from_secs(4),
+            "{from} to {to}: {gap:?} instead of {calm:?}"
+        );
+    }
+}
+
+#[test]
+fn congestion_fails_no_request_and_duplicates_fewer_than_one_percent() {
+    let networks = [(20, 32_000, 0), (50, 125_000, 2), (300, 32_000, 2)];
+    let seeds = 1..=effort::of(1, 2, 10);
+    let cases = seeds.flat_map(|seed| networks.map(|network| (seed, network)));
+    effort::on_all_cores(cases, |(seed, (latency_ms, rate, loss_percent))| {
+        for congested in ["agent-0", "agents"] {
+            let mut case = Case { seed, ..silent_agent() };
+            case.heal = Span::secs(300);
+            case.shape.lanes = 2;
+            case.load.requests = 400;
+            case.load.every = Span::default();
+            case.load.body_bytes = 100_000;
+            let latency = Span::millis(latency_ms);
+            let link =
+                Link { latency, rate, loss: Chance::percent(loss_percent), ..Link::default() };
+            case.faults = vec![Fault::Weather {
+                from: congested.into(),
+                to: "nodes".into(),
+                both: true,
+                at: Span::secs(14),
+                lasts: Span::secs(280),
+                link,
+            }];
+            let run = play_untraced(case);
+            let name = format!("{congested} at {rate} bytes/s and {latency_ms} ms, seed {seed}");
+            assert_eq!(records(&run).into_iter().find(|record| !complete(record)), None, "{name}");
+            let duplicates = duplicates(&run).len();
+            println!("{name}: {duplicates} duplicates, {} silences", silences(&run));
+            assert!(duplicates * 100 < records(&run).len(), "{name}: {duplicates} duplicates");
+        }
+    });
 }
 
 #[test]
@@ -97,7 +230,7 @@ fn no_request_fails_on_a_slow_saturated_link_that_seems_silent() {
         lasts: Span::secs(180),
         link,
     }];
-    let run = live(case);
+    let run = play_untraced(case);
     assert!(silences(&run) > 0, "the link never seemed silent");
     assert_eq!(records(&run).into_iter().find(|record| !complete(record)), None);
 }

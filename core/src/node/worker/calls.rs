@@ -4,7 +4,7 @@ use super::Worker;
 use super::connections::{Entry, Kind};
 use super::limiter::{RateCheck, RateVerdict, Request, Wait};
 use super::reporter::Count;
-use super::router::{Attempt, Destination, PingEvent, Router, Verdict};
+use super::router::{Attempt, Delivery, Destination, OwnEvent, RescueStep, Router, Verdict};
 use crate::access::auth::TokenName;
 use crate::access::quotas::{RateKey, RateReceipt};
 use crate::basics::id::ConnId;
@@ -16,7 +16,7 @@ use crate::node::connections::connection::{Connection, Role};
 use crate::node::message::{CallId, PendingCall, ToControlPlane, ToWorker};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, RoutingResult, UnsentBody};
-use crate::routing::Target;
+use crate::routing::{Protocol, Target};
 
 /// Starting calls.
 impl Worker {
@@ -95,7 +95,8 @@ impl Worker {
         let call = pending.call;
         let Some(attempt) = self.describe_attempt(call, has_waited) else { return };
         let now = self.io.now();
-        if !attempt.is_forwarded {
+        let is_forwarded = attempt.is_forwarded;
+        if !is_forwarded {
             self.lifecycle.extend_drain_delay(now);
         }
         if !has_waited && pending.tried.is_some() {
@@ -110,10 +111,15 @@ impl Worker {
         }
         self.report_ejections();
         for ping in decision.pings {
-            self.send_ping_event(ping);
+            self.send_own_event(ping);
         }
         match decision.verdict {
-            Verdict::Send(destination) => self.start_attempt(*pending, destination),
+            Verdict::Send(destination) => {
+                if pending.endpoint.protocol == Protocol::Udp && !is_forwarded {
+                    self.router.on_flow_routed(&pending, destination.target);
+                }
+                self.start_attempt(*pending, destination);
+            }
             Verdict::Wait => {
                 self.limiter.begin_wait(now, Wait::Upstream(call));
                 self.io.send_to_control_plane(ToControlPlane::FindUpstream(pending));
@@ -156,8 +162,14 @@ impl Worker {
         if may_cause_shortcut {
             self.count_toward_shortcut(call.conn, target, &endpoint);
         }
-        let result =
-            RoutingResult { target, bypassed_node, load_tag, endpoint, head: head.clone() };
+        let result = RoutingResult {
+            target,
+            bypassed_node,
+            load_tag,
+            replaces: None,
+            endpoint,
+            head: head.clone(),
+        };
         if self.notify_routed(call, Some(result)) {
             self.router.begin_attempt(self.io.now(), call, destination);
             self.reporter.count(Count::CallSent(target));
@@ -178,12 +190,15 @@ impl Worker {
     ///
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
-    pub(super) fn send_to_callee(&mut self, target: Target, call: CallId, event: StreamEvent) {
-        self.router.observe_caller(self.io.now(), call, &event);
-        self.report_ejections();
+    pub(super) fn send_to_callee(&mut self, target: Target, mut call: CallId, event: StreamEvent) {
         if self.io.has_tenants() {
             self.limiter.shape_caller_event(&self.io, call, &event);
         }
+        if self.router.may_be_in_race(call) {
+            call = self.select_attempt(target, call, &event);
+        }
+        self.router.observe_caller(self.io.now(), call, &event);
+        self.report_ejections();
         let waits = !matches!(event, StreamEvent::Request { .. })
             || self.conns.role(call.conn) == Some(Role::Client);
         match target {
@@ -235,15 +250,19 @@ impl Worker {
 
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
-    pub(super) fn on_callee_event(&mut self, call: CallId, event: StreamEvent) {
+    pub(super) fn on_callee_event(&mut self, mut call: CallId, event: StreamEvent) {
         if Router::is_ping(call) {
             if let Some(reset) = self.router.on_ping_event(self.io.now(), call, &event) {
-                self.send_ping_event(reset);
+                self.send_own_event(reset);
             }
             return;
         }
         self.router.observe_callee(self.io.now(), call, &event);
         self.report_ejections();
+        if self.router.may_be_in_race(call) {
+            let Some(receiver) = self.select_receiver(call, &event) else { return };
+            call = receiver;
+        }
         if self.io.has_tenants() && !matches!(event, StreamEvent::Response { .. }) {
             return self.shape_callee_event(call, event);
         }
@@ -274,10 +293,6 @@ impl Worker {
         } else {
             self.unsent_bodies.insert(call, remainder);
         }
-    }
-
-    pub(super) fn send_ping_event(&mut self, ping: PingEvent) {
-        self.send_to_callee(ping.target, ping.call, ping.event);
     }
 
     /// Delivers the delayed events that are due.
@@ -315,5 +330,65 @@ impl Worker {
         while let Some((call, event)) = self.limiter.poll_released() {
             self.deliver_to_caller(call, event);
         }
+    }
+}
+
+/// Pings and second attempts.
+impl Worker {
+    /// Ends the pings that have timed out, and gives the calls at silent targets another route.
+    pub(super) fn tick_router(&mut self) {
+        let now = self.io.now();
+        while let Some(reset) = self.router.expire_ping(now) {
+            self.send_own_event(reset);
+        }
+        let find_call = |call| self.conns.call(call);
+        let link_rtt = |node| self.links.min_rtt(&self.conns, node);
+        for step in self.router.sweep(now, find_call, link_rtt, &mut self.rng) {
+            match step {
+                RescueStep::Repeat(request) => {
+                    self.reporter.count(Count::CallRetried);
+                    self.reporter.count(Count::CallSent(request.target));
+                    self.send_own_event(request);
+                }
+                RescueStep::Send(event) => self.send_own_event(event),
+                RescueStep::EndFlow(conn) => self.end_udp_flow(conn),
+            }
+        }
+        self.report_ejections();
+    }
+
+    /// Returns the ID of the attempt that gets a caller's stream event.
+    #[cold]
+    fn select_attempt(&mut self, target: Target, call: CallId, event: &StreamEvent) -> CallId {
+        let (attempt, reset) = self.router.on_caller_event(self.io.now(), target, call, event);
+        if let Some(reset) = reset {
+            self.send_own_event(reset);
+        }
+        attempt
+    }
+
+    /// Returns the call that gets a stream event from the callee of `attempt`, if any.
+    #[cold]
+    fn select_receiver(&mut self, attempt: CallId, event: &StreamEvent) -> Option<CallId> {
+        let call = match self.router.arbitrate(attempt, event) {
+            Delivery::Deliver(call) => return Some(call),
+            Delivery::Discard => return None,
+            Delivery::FirstWins(call) => call,
+            Delivery::SecondWins(call, result) => {
+                if self.notify_routed(call, Some(result)) {
+                    self.router.complete_move(self.io.now(), call);
+                    return (attempt != call).then_some(call);
+                }
+                call
+            }
+        };
+        if let Some(reset) = self.router.finish_race(self.io.now(), call) {
+            self.send_own_event(reset);
+        }
+        (attempt == call).then_some(call)
+    }
+
+    fn send_own_event(&mut self, own: OwnEvent) {
+        self.send_to_callee(own.target, own.call, own.event);
     }
 }

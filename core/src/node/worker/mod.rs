@@ -263,9 +263,7 @@ impl Machine for Worker {
         }
         self.public_ports.tick(now, &self.io.snapshot.registry);
         self.enforce_memory_budget();
-        while let Some(reset) = self.router.expire_ping(now) {
-            self.send_ping_event(reset);
-        }
+        self.tick_router();
         self.tick_admin_requests(now);
         if !self.lifecycle.is_stopped() && self.reporter.deadline().is_some_and(|due| due <= now) {
             self.reporter.report_traffic(&mut self.io, &mut self.conns);

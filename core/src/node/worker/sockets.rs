@@ -273,7 +273,7 @@ impl Worker {
         let now = self.io.now();
         while let Some(eviction) = self.limiter.next_eviction(&self.io, &self.conns, port) {
             match eviction {
-                Eviction::Flow(conn) => self.evict_udp_flow(conn),
+                Eviction::Flow(conn) => self.end_udp_flow(conn),
                 Eviction::Connection(conn) => {
                     if let Some(entry) = self.conns.get_mut(conn) {
                         entry.connection_mut().evict(now);
@@ -288,7 +288,7 @@ impl Worker {
     fn admit_udp_flow(&mut self, conn: ConnId, peer: IpAddr, endpoint: &EndpointId) {
         match self.limiter.admit_flow(&self.io, conn, peer, endpoint) {
             FlowAdmission::Admitted => {}
-            FlowAdmission::Replaces(idle) => self.evict_udp_flow(idle),
+            FlowAdmission::Replaces(idle) => self.end_udp_flow(idle),
             FlowAdmission::OverQuota(claim) => {
                 let entry = self.conns.get_mut(conn);
                 if let Some(admission) = entry.and_then(|entry| entry.connection_mut().admission())
@@ -303,7 +303,7 @@ impl Worker {
     }
 
     /// Ends a flow at once, as the driver does when its own table is full.
-    fn evict_udp_flow(&mut self, conn: ConnId) {
+    pub(super) fn end_udp_flow(&mut self, conn: ConnId) {
         self.forget_udp_flow(conn);
         self.on_socket_event(conn, Event::Lost(Fault::Reset));
         self.poll_connection(conn);

@@ -118,6 +118,11 @@ impl Body {
         !matches!(self.end, End::Open)
     }
 
+    /// Returns `true` if the sender has finished the body, and has sent no trailers.
+    pub(super) const fn has_ended_without_trailers(&self) -> bool {
+        matches!(self.end, End::WithoutTrailers)
+    }
+
     /// Returns `true` if the receiver has unused credit and is waiting for the sender.
     pub(crate) fn awaits_sender(&self) -> bool {
         self.available_credit > 0 && self.queue.is_empty()

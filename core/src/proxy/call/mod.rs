@@ -12,6 +12,7 @@ mod record;
 mod response;
 mod resumable;
 mod retry;
+mod second_attempt;
 mod session_search;
 mod stats;
 mod unsent_body;
@@ -141,12 +142,14 @@ pub(crate) enum Action {
 }
 
 /// The routing result for a call: the chosen target, and a copy of the request head for retries.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RoutingResult {
     pub(crate) target: Target,
     /// The node that was chosen as the upstream, if `target` is a local substitute for that node.
     pub(crate) bypassed_node: Option<InstanceId>,
     pub(crate) load_tag: LoadTag,
+    /// The target of the first attempt, if `target` has a second attempt that takes its place.
+    pub(crate) replaces: Option<Target>,
     pub(crate) endpoint: RouteKey,
     pub(crate) head: RequestHead,
 }
@@ -243,10 +246,15 @@ impl Call {
         found: Result<RoutingResult, Reason>,
         out: &mut VecDeque<Action>,
     ) -> bool {
+        if let Ok(RoutingResult { replaces: Some(first), .. }) = found
+            && !self.give_up_attempt(first, out)
+        {
+            return false;
+        }
         let Stage::Routing(failed) = self.stage else { return false };
         let goes = found.is_ok();
         match found {
-            Ok(RoutingResult { target, bypassed_node, load_tag, endpoint, head }) => {
+            Ok(RoutingResult { target, bypassed_node, load_tag, endpoint, head, .. }) => {
                 self.load_tag = load_tag;
                 self.bypassed_node = bypassed_node;
                 self.retry_request = Some((endpoint, head));

@@ -130,6 +130,7 @@ impl Call {
         if whole && !self.response_body.is_finished() && reset.reason == Reason::Closed {
             self.stop_sending = Some(reset);
         } else {
+            let reset = Reset { started: self.may_have_reached_service, ..reset };
             out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Finished(whole)]);
         }
     }

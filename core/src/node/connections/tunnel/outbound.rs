@@ -204,7 +204,9 @@ impl OutboundLink {
         } else {
             None
         };
-        if matches!(input, rpc::Input::Open { .. }) {
+        let is_datagram = matches!(input, rpc::Input::Say { stream, word: StreamEvent::Data { .. } }
+            if self.streams.is_udp(stream));
+        if matches!(input, rpc::Input::Open { .. }) || is_datagram {
             // Endpoints share the link, so any of them may have another route.
             self.detect_silence(now, |silence| silence.on_call(now, || true));
         }

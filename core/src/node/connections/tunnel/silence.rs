@@ -2,7 +2,7 @@
 //! (`spec/routing.md`).
 //!
 //! Like gRPC's keepalive (proposal A8), the detector pings only a connection that is in use, and accepts
-//! any byte as a sign of life. Its verdict only steers new calls. It closes nothing and refuses
+//! any byte as a sign of life. Its verdict only steers calls. It closes nothing and refuses
 //! nothing, so a wrong verdict on a congested connection fails no call.
 
 use crate::basics::pause::PauseDetector;
@@ -51,7 +51,7 @@ pub(super) enum Step {
 }
 
 impl SilenceDetector {
-    /// Records a new call. `has_alternative` returns whether calls could take another route.
+    /// Records a new call or a datagram of a UDP flow. `has_alternative` returns whether calls could take another route.
     #[inline]
     pub(super) fn on_call(
         &mut self,

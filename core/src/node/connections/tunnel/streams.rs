@@ -13,6 +13,7 @@ use crate::protocols::http1::{framing, rules};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Digest, Grant, Ticket};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tunnel;
 use hashbrown::HashTable;
 
@@ -49,6 +50,7 @@ struct OpenCall {
     request_done: bool,
     /// Whether the callee has finished sending.
     response_done: bool,
+    is_udp: bool,
     /// Tracked only on an agent's tunnel.
     content: Content,
     /// The number of request body bytes still to forward, after which further data is dropped. Set
@@ -135,6 +137,11 @@ impl Streams {
         self.open.iter().find(|(_, open)| open.content == content).map(|(_, open)| open.call)
     }
 
+    /// Returns whether a stream carries a UDP flow.
+    pub(super) fn is_udp(&self, stream: StreamId) -> bool {
+        self.open.get(stream).is_some_and(|open| open.is_udp)
+    }
+
     /// Returns the call that is in flight on a stream.
     pub(super) fn call_on(&self, stream: StreamId) -> Option<CallId> {
         self.open.get(stream).map(|open| open.call)
@@ -213,6 +220,9 @@ impl Streams {
                         call,
                         request_done: end,
                         response_done: false,
+                        is_udp: offers
+                            && TransportProtocol::from_request(&head)
+                                == Some(TransportProtocol::Udp),
                         content: Content::Http,
                         remaining_body_bytes: remaining,
                     },

@@ -5,7 +5,6 @@
 
 use super::outcome::{AttemptEnd, CANCEL_FAILURE_THRESHOLD, Outcome, Stage};
 use super::usability::{Signals, Usability};
-use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
@@ -24,14 +23,11 @@ pub(super) struct Health {
     outliers: OutlierDetector,
     fast_failures: FastFailureTracker,
     /// The attempts under observation, which are those that had a choice of targets.
-    attempts: BTreeMap<Key, WatchedAttempt>,
+    attempts: BTreeMap<CallId, WatchedAttempt>,
     /// The connections that have opened within [`STABLE_AFTER`], and when that period ends for
     /// each.
-    new_connections: VecDeque<(Instant, Key)>,
+    new_connections: VecDeque<(Instant, CallId)>,
 }
-
-/// A call's connection and serial number.
-type Key = (ConnId, u64);
 
 #[derive(Debug)]
 struct WatchedAttempt {
@@ -212,7 +208,7 @@ impl Health {
             stage: Stage::Requested,
             record_readers: None,
         };
-        let before = self.attempts.insert((call.conn, call.serial), attempt);
+        let before = self.attempts.insert(call, attempt);
         debug_assert!(before.is_none(), "a call has one attempt at a time");
     }
 
@@ -220,15 +216,14 @@ impl Health {
     #[inline]
     pub(super) fn observe_callee(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
         if !self.is_idle() && !matches!(event, StreamEvent::Credit(_)) {
-            self.on_callee_event(now, (call.conn, call.serial), event);
+            self.on_callee_event(now, call, event);
         }
     }
 
     /// Observes a stream event from the caller of `call`.
     pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
-        let key = (call.conn, call.serial);
         if matches!(event, StreamEvent::Reset(_) | StreamEvent::Data { .. })
-            && let Some(attempt) = self.attempts.get_mut(&key)
+            && let Some(attempt) = self.attempts.get_mut(&call)
         {
             if matches!(event, StreamEvent::Data { .. }) {
                 // Restart the response timer, so that upload time does not count as latency.
@@ -241,14 +236,14 @@ impl Health {
                 _ => attempt.stage.on_caller_event(event, now.since(attempt.last_sent_at)),
             };
             if attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures) {
-                self.attempts.remove(&key);
+                self.attempts.remove(&call);
             }
         }
     }
 
-    fn on_callee_event(&mut self, now: Instant, key: Key, event: &StreamEvent) {
+    fn on_callee_event(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
         self.record_stable_connections(now);
-        let Some(attempt) = self.attempts.get_mut(&key) else { return };
+        let Some(attempt) = self.attempts.get_mut(&call) else { return };
         let before = attempt.stage;
         let endpoint = &attempt.endpoint;
         let is_raw = || endpoint.protocol != Protocol::Http;
@@ -261,7 +256,7 @@ impl Health {
         };
         if attempt.stage.is_open_connection() && attempt.stage != before {
             if before == Stage::Requested {
-                self.new_connections.push_back((now + STABLE_AFTER, key));
+                self.new_connections.push_back((now + STABLE_AFTER, call));
                 if let StreamEvent::Response { head, .. } = event {
                     attempt.record_readers =
                         Grant::from_headers(&head.fields).map(|_| Box::default());
@@ -271,15 +266,40 @@ impl Health {
             }
         }
         if attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures) {
-            self.attempts.remove(&key);
+            self.attempts.remove(&call);
         }
+    }
+
+    /// Stops watching an attempt that has lost a race, which shows nothing about its service.
+    pub(super) fn abandon_attempt(&mut self, now: Instant, call: CallId) {
+        if let Some(attempt) = self.attempts.remove(&call) {
+            let outcome = attempt.stage.end(AttemptOutcome::Unknown, AttemptEnd::Other);
+            attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures);
+        }
+    }
+
+    /// Iterates over the call, the endpoint and the target of the HTTP requests that await a
+    /// response and that another upstream could serve.
+    pub(super) fn unanswered_requests(&self) -> impl Iterator<Item = (CallId, &RouteKey, Target)> {
+        let is_movable = |attempt: &WatchedAttempt| {
+            attempt.stage == Stage::Requested
+                && attempt.endpoint.protocol == Protocol::Http
+                && !attempt.sticky
+        };
+        self.attempts.iter().filter(move |(_, attempt)| is_movable(attempt)).map(
+            |(call, attempt)| {
+                let target =
+                    attempt.shortcut.map_or(attempt.upstream.0.place, |(target, _)| target);
+                (*call, &attempt.endpoint, target)
+            },
+        )
     }
 
     /// Counts the connections that have stayed open for [`STABLE_AFTER`] as successes. This needs
     /// no timer, because the results matter only to later calls.
     fn record_stable_connections(&mut self, now: Instant) {
-        while let Some((_, key)) = self.new_connections.pop_front_if(|(until, _)| *until <= now) {
-            if let Some(attempt) = self.attempts.remove(&key) {
+        while let Some((_, call)) = self.new_connections.pop_front_if(|(until, _)| *until <= now) {
+            if let Some(attempt) = self.attempts.remove(&call) {
                 let outcome = attempt.stage.end(AttemptOutcome::Success, AttemptEnd::Normal);
                 attempt.record_outcome(now, outcome, &mut self.outliers, &mut self.fast_failures);
             }

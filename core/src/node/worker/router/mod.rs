@@ -2,20 +2,24 @@
 //!
 //! The router owns the routes and every signal about their targets, so a new routing signal goes
 //! here. [`usability`] answers how usable each target is. [`Router::choose`] uses that answer for
-//! ordinary calls, for resumptions and in the search for a UDP session.
+//! ordinary calls, for resumptions and in the search for a UDP session. [`rescue`] uses it for the
+//! calls that already wait at a silent target.
 
 mod closing;
+mod flow_moves;
 mod health;
 mod nodes;
 mod outcome;
 mod pings;
+mod rescue;
+mod second_attempts;
 mod selection;
 #[cfg(test)]
 mod tests;
 mod udp_sessions;
 mod usability;
 
-pub(super) use pings::PingEvent;
+pub(super) use rescue::{Delivery, RescueStep};
 
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::limits::Limits;
@@ -31,9 +35,12 @@ use crate::routing::{
     Protocol, RouteKey, Routes, Target,
 };
 use closing::ClosingEndpoints;
+use flow_moves::FlowMoves;
 use health::{Health, WatchedChoice};
 use nodes::Nodes;
-use pings::{Ping, Pings};
+use pings::{Ping, Pings, Purpose};
+use rescue::Suspects;
+use second_attempts::SecondAttempts;
 use selection::Selection;
 use udp_sessions::{Addresses, ReturningClients, Search};
 use usability::Signals;
@@ -48,6 +55,17 @@ pub(super) struct Router {
     pings: Pings,
     closing: ClosingEndpoints,
     returning_clients: ReturningClients,
+    suspects: Suspects,
+    second_attempts: SecondAttempts,
+    flow_moves: FlowMoves,
+}
+
+/// A stream event of a ping or a second attempt, which the worker must send.
+#[derive(Debug)]
+pub(super) struct OwnEvent {
+    pub(super) target: Target,
+    pub(super) call: CallId,
+    pub(super) event: StreamEvent,
 }
 
 /// The origin and the history of a call that needs a target.
@@ -77,7 +95,7 @@ pub(super) struct Decision {
     /// Whether the call's refusals came from a search for a UDP session, and count no longer.
     pub(super) forgets_refusals: bool,
     /// The pings to send to the targets that the call would otherwise have probed.
-    pub(super) pings: Vec<PingEvent>,
+    pub(super) pings: Vec<OwnEvent>,
 }
 
 /// What the worker does with a call.
@@ -116,6 +134,9 @@ impl Router {
             pings: Pings::default(),
             closing: ClosingEndpoints::default(),
             returning_clients: ReturningClients::new(now),
+            suspects: Suspects::new(now),
+            second_attempts: SecondAttempts::default(),
+            flow_moves: FlowMoves::default(),
         }
     }
 
@@ -200,6 +221,11 @@ impl Router {
         }
     }
 
+    /// Records the target of a client's UDP flow, so that the flow can move if the target goes silent.
+    pub(super) fn on_flow_routed(&mut self, pending: &PendingCall, target: Target) {
+        self.flow_moves.on_routed(pending, target);
+    }
+
     /// Counts a call as a session instead of a request.
     pub(super) fn begin_session(&mut self, target: Target, tag: LoadTag) {
         self.loads.begin_session(target, tag);
@@ -230,13 +256,13 @@ impl Router {
         now: Instant,
         call: CallId,
         event: &StreamEvent,
-    ) -> Option<PingEvent> {
-        let (ping, has_responded) = self.pings.on_event(call, event)?;
-        Some(self.finish_ping(now, &ping, has_responded))
+    ) -> Option<OwnEvent> {
+        let (ping, has_succeeded) = self.pings.on_event(call, event)?;
+        Some(self.finish_ping(now, &ping, has_succeeded))
     }
 
     /// Ends a ping that has timed out, and returns the reset for its target.
-    pub(super) fn expire_ping(&mut self, now: Instant) -> Option<PingEvent> {
+    pub(super) fn expire_ping(&mut self, now: Instant) -> Option<OwnEvent> {
         let ping = self.pings.expire(now)?;
         Some(self.finish_ping(now, &ping, false))
     }
@@ -320,6 +346,7 @@ impl Router {
 
     pub(super) fn on_flow_closed(&mut self, now: Instant, conn: ConnId, was_assured: bool) {
         self.returning_clients.on_flow_closed(now, conn, was_assured);
+        self.flow_moves.on_flow_closed(conn);
     }
 
     pub(super) const fn is_ping(call: CallId) -> bool {
@@ -327,7 +354,7 @@ impl Router {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pings.deadline()
+        super::earlier(self.pings.deadline(), self.sweep_deadline())
     }
 
     pub(super) fn routes(&self) -> &Routes {
@@ -382,11 +409,16 @@ impl Router {
         !self.health.is_idle() && self.loads.total() == 0
     }
 
-    fn finish_ping(&mut self, now: Instant, ping: &Ping, has_responded: bool) -> PingEvent {
-        self.health.record_ping(now, &ping.endpoint, ping.target, has_responded);
+    fn finish_ping(&mut self, now: Instant, ping: &Ping, has_succeeded: bool) -> OwnEvent {
+        match ping.purpose {
+            Purpose::Service => {
+                self.health.record_ping(now, &ping.endpoint, ping.target, has_succeeded);
+            }
+            Purpose::Session => self.flow_moves.on_answer(ping.call.conn, has_succeeded),
+        }
         // The target ignores the reset if the call has already ended.
         let reset = Reset { reason: Reason::Canceled, started: true };
-        PingEvent { target: ping.target, call: ping.call, event: StreamEvent::Reset(reset) }
+        OwnEvent { target: ping.target, call: ping.call, event: StreamEvent::Reset(reset) }
     }
 
     /// Returns whether a client's first attempt names an endpoint that serves another protocol.

@@ -1,9 +1,11 @@
-//! Service pings: tests an ejected target that has stopped responding, without a client's request.
+//! Pings: calls that the router makes itself, without a client's request.
 //!
-//! A probe is a real request, which such a target would delay until a timeout. The worker therefore
-//! first sends `OPTIONS /`, which has no side effects (RFC 9110, section 9.2.1). Any response allows
-//! the probe, and only the probe can end the ejection.
+//! A service ping tests an ejected target that has stopped responding. A probe is a real request,
+//! which such a target would delay until a timeout. The worker therefore first sends `OPTIONS /`,
+//! which has no side effects (RFC 9110, section 9.2.1). Any response allows the probe, and only the
+//! probe can end the ejection.
 
+use super::OwnEvent;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
@@ -13,9 +15,9 @@ use crate::protocols::rpc::StreamEvent;
 use crate::routing::{self, RouteKey, Target};
 use alloc::collections::BTreeMap;
 use core::time::Duration;
-use http::Method;
+use http::{Method, StatusCode};
 
-/// A worker's pings in flight, of which each ejected target has at most one.
+/// A worker's pings in flight, of which each ejected target and each UDP flow has at most one.
 #[derive(Default, Debug)]
 pub(super) struct Pings {
     /// The pings by serial number, which is also the order of their deadlines.
@@ -28,15 +30,16 @@ pub(super) struct Ping {
     pub(super) call: CallId,
     pub(super) endpoint: RouteKey,
     pub(super) target: Target,
+    pub(super) purpose: Purpose,
     deadline: Instant,
 }
 
-/// A stream event of a ping, which the worker must send.
-#[derive(Debug)]
-pub(in crate::node::worker) struct PingEvent {
-    pub(in crate::node::worker) target: Target,
-    pub(in crate::node::worker) call: CallId,
-    pub(in crate::node::worker) event: StreamEvent,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Purpose {
+    /// Tests whether the service behind an ejected target responds.
+    Service,
+    /// Tests whether a tunnel leads to the [session of a UDP flow](super::flow_moves).
+    Session,
 }
 
 impl Pings {
@@ -47,7 +50,7 @@ impl Pings {
         now: Instant,
         bypassing: &PendingCall,
         target: Target,
-    ) -> PingEvent {
+    ) -> OwnEvent {
         let endpoint = bypassing.endpoint.clone();
         let mut fields = Fields::new();
         // The agent's access rule may require the client's address.
@@ -60,27 +63,42 @@ impl Pings {
         if target.is_remote() {
             fields.push(routing::HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
-        let call = CallId { serial: SERIAL_MIN + self.sent_count, ..bypassing.call };
-        self.sent_count += 1;
-        self.in_flight
-            .insert(call.serial, Ping { call, endpoint, target, deadline: now + TIMEOUT });
         // The target `*` crashes Node.js services that pass it to a URL parser.
         let head = RequestHead::new(Method::OPTIONS, b"/", fields);
-        PingEvent { target, call, event: StreamEvent::Request { head, end: true } }
+        let request = PendingCall { call: bypassing.call, endpoint, tried: None, head, end: true };
+        self.send(now, Purpose::Service, request, target)
+    }
+
+    /// Starts a ping with any request, on the connection of that request's call.
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        purpose: Purpose,
+        request: PendingCall,
+        target: Target,
+    ) -> OwnEvent {
+        let PendingCall { call, endpoint, head, end, .. } = request;
+        let call = CallId { serial: SERIAL_MIN + self.sent_count, ..call };
+        self.sent_count += 1;
+        let ping = Ping { call, endpoint, target, purpose, deadline: now + TIMEOUT };
+        self.in_flight.insert(call.serial, ping);
+        OwnEvent { target, call, event: StreamEvent::Request { head, end } }
     }
 
     /// Handles a stream event from the target of a ping. If the event ends the ping, returns the
-    /// ping and whether the service has responded.
+    /// ping and whether it has succeeded.
     pub(super) fn on_event(&mut self, call: CallId, event: &StreamEvent) -> Option<(Ping, bool)> {
-        let has_responded = if let StreamEvent::Reset(reset) = event {
+        let has_succeeded = match (self.in_flight.get(&call.serial)?.purpose, event) {
             // A service that accepts only gRPC rejects the ping in this way.
-            reset.reason == Reason::BadResponse
-        } else if matches!(event, StreamEvent::Response { .. }) {
-            true
-        } else {
-            return None;
+            (Purpose::Service, StreamEvent::Reset(reset)) => reset.reason == Reason::BadResponse,
+            (Purpose::Service, StreamEvent::Response { .. }) => true,
+            (Purpose::Session, StreamEvent::Reset(_)) => false,
+            (Purpose::Session, StreamEvent::Response { head, .. }) => {
+                head.status == StatusCode::SWITCHING_PROTOCOLS
+            }
+            _ => return None,
         };
-        Some((self.in_flight.remove(&call.serial)?, has_responded))
+        Some((self.in_flight.remove(&call.serial)?, has_succeeded))
     }
 
     /// Removes and returns a ping that has timed out.

@@ -67,9 +67,14 @@ impl ReturningClients {
         if let Some(Flow { addresses, .. }) = self.flows.remove(&conn)
             && (was_assured || self.absent.contains_key(&addresses))
         {
-            self.absent.insert(addresses, now + IDLE_TIMEOUT);
-            self.expiries.push_back((now + IDLE_TIMEOUT, addresses));
-            self.expire(now);
+            self.remember(now, addresses);
+        }
+    }
+
+    /// Remembers the client of a flow that is about to end although its session is known to exist.
+    pub(super) fn expect_return(&mut self, now: Instant, conn: ConnId) {
+        if let Some(flow) = self.flows.get(&conn) {
+            self.remember(now, flow.addresses);
         }
     }
 
@@ -83,13 +88,13 @@ impl ReturningClients {
         upstreams: &[Upstream],
         signals: &Signals<'_>,
     ) -> Search {
-        let can_ask = |upstream: &&Upstream| signals.usability(**upstream).reaches_service();
         let search = SessionSearch::from_request(&pending.head);
         if signals.is_forwarded {
             let Some(SessionSearch { tunnel_index }) = search else { return Search::Unnecessary };
             let mut tunnels = upstreams.iter().filter(|upstream| !upstream.place.is_remote());
             let tunnel = tunnels.nth(tunnel_index).filter(|_| pending.tried.is_none());
-            return Search::Ask(tunnel.filter(can_ask).map(|upstream| upstream.place));
+            let tunnel = tunnel.filter(|tunnel| signals.usability(**tunnel).reaches_service());
+            return Search::Ask(tunnel.map(|upstream| upstream.place));
         }
         let has_choice =
             upstreams.len() > 1 || upstreams.iter().any(|upstream| upstream.weight > 1);
@@ -97,12 +102,7 @@ impl ReturningClients {
             return Search::Unnecessary;
         }
         SessionSearch::remove_header(&mut pending.head.fields);
-        let next = upstreams.iter().filter(can_ask).find_map(|upstream| {
-            let tunnel_index = asked.iter().filter(|tried| tried.place == upstream.place).count();
-            let has_more = tunnel_index < to_usize(upstream.weight.into());
-            has_more.then_some((upstream.place, SessionSearch { tunnel_index }))
-        });
-        let Some((target, search)) = next.filter(|_| asked.len() < ATTEMPTS_MAX) else {
+        let Some((target, search)) = next_tunnel(asked, upstreams, signals) else {
             return Search::Exhausted;
         };
         search.write_header(&mut pending.head.fields);
@@ -112,6 +112,12 @@ impl ReturningClients {
     /// Returns `true` once for a flow whose client may have a session.
     fn start_search(&mut self, conn: ConnId) -> bool {
         self.flows.get_mut(&conn).is_some_and(|flow| core::mem::take(&mut flow.must_search))
+    }
+
+    fn remember(&mut self, now: Instant, addresses: Addresses) {
+        self.absent.insert(addresses, now + IDLE_TIMEOUT);
+        self.expiries.push_back((now + IDLE_TIMEOUT, addresses));
+        self.expire(now);
     }
 
     fn expire(&mut self, now: Instant) {
@@ -124,6 +130,21 @@ impl ReturningClients {
             }
         }
     }
+}
+
+/// Returns the next usable tunnel that a search has not `asked` yet.
+pub(super) fn next_tunnel(
+    asked: &[FailedAttempt],
+    upstreams: &[Upstream],
+    signals: &Signals<'_>,
+) -> Option<(Target, SessionSearch)> {
+    let can_ask = |upstream: &&Upstream| signals.usability(**upstream).reaches_service();
+    let next = upstreams.iter().filter(can_ask).find_map(|upstream| {
+        let tunnel_index = asked.iter().filter(|tried| tried.place == upstream.place).count();
+        let has_more = tunnel_index < to_usize(upstream.weight.into());
+        has_more.then_some((upstream.place, SessionSearch { tunnel_index }))
+    });
+    next.filter(|_| asked.len() < ATTEMPTS_MAX)
 }
 
 /// How long after its start a worker expects the clients of the node's previous run: the time to

@@ -28,7 +28,8 @@ impl AgentConnection {
         routes: &Routes,
     ) {
         let now = self.clock.advance(now);
-        if matches!(event, StreamEvent::Request { .. }) {
+        let is_datagram = matches!(event, StreamEvent::Data { .. }) && self.udp_streams.is_used();
+        if matches!(event, StreamEvent::Request { .. }) || is_datagram {
             self.watch_for_silence(now, routes);
         }
         let replaces = matches!(&event, StreamEvent::Request { head, .. }
@@ -91,7 +92,7 @@ impl AgentConnection {
         }
     }
 
-    /// Reports a new call to the silence detector.
+    /// Reports a new call or a datagram to the silence detector.
     fn watch_for_silence(&mut self, now: Instant, routes: &Routes) {
         let Some(registration) = self.registration.as_mut().filter(|one| one.is_serving) else {
             return;

@@ -50,6 +50,11 @@ impl UdpStreams {
         }
     }
 
+    /// Returns whether the tunnel has carried a flow, and so carries only flows.
+    pub(super) const fn is_used(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Returns the stream that makes room for a new flow, if any.
     pub(super) fn eviction_candidate(&mut self, now: Instant) -> Option<StreamId> {
         self.0.as_mut()?.flows.candidate(now)

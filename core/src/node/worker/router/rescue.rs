@@ -1,0 +1,258 @@
+//! Gives the calls that wait at a silent target another route.
+//!
+//! While any target is silent, the router sweeps the requests without a response and the UDP flows.
+//! A request gets a [second attempt](super::second_attempts), and a flow
+//! [moves](super::flow_moves). Without a silent target, nothing here runs.
+
+use super::pings::Purpose;
+use super::second_attempts::{Leftover, Outcome, SecondAttempts};
+use super::usability::Signals;
+use super::{Attempt, OwnEvent, Router, Verdict, add_endpoint_header};
+use crate::basics::id::{ConnId, InstanceId};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::seed::Rng;
+use crate::basics::time::Instant;
+use crate::node::message::{CallId, PendingCall};
+use crate::protocols::rpc::{Reset, StreamEvent};
+use crate::proxy::call::{Call, RoutingResult};
+use crate::routing::{FailedAttempt, Failure, Protocol, RouteKey, Target, Upstream};
+
+/// The calls whose target was silent in the last sweep.
+#[derive(Debug)]
+pub(super) struct Suspects {
+    /// When a sweep first found each call's target silent.
+    silent_since: BTreeMap<CallId, Instant>,
+    next_sweep: Instant,
+}
+
+/// What the worker must do after a sweep.
+#[derive(Debug)]
+pub(in crate::node::worker) enum RescueStep {
+    /// Send the request of a second attempt.
+    Repeat(OwnEvent),
+    /// Send any other stream event.
+    Send(OwnEvent),
+    /// End this flow. The client's next datagram starts a flow that finds the session.
+    EndFlow(ConnId),
+}
+
+/// What the worker must do with a callee's stream event while calls have second attempts.
+#[derive(Debug)]
+pub(in crate::node::worker) enum Delivery {
+    /// Deliver the event to this call.
+    Deliver(CallId),
+    Discard,
+    /// Cancel the call's second attempt with [`Router::finish_race`], and deliver the event.
+    FirstWins(CallId),
+    /// Move the call to its second attempt, and report that with [`Router::complete_move`].
+    SecondWins(CallId, RoutingResult),
+}
+
+impl Suspects {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { silent_since: BTreeMap::new(), next_sweep: now }
+    }
+}
+
+impl Router {
+    /// Returns when [`Self::sweep`] is due.
+    pub(super) fn sweep_deadline(&self) -> Option<Instant> {
+        let is_needed = self.nodes.is_any_silent()
+            || self.routes.has_silent_tunnels()
+            || !self.suspects.silent_since.is_empty()
+            || !self.second_attempts.is_empty();
+        is_needed.then_some(self.suspects.next_sweep)
+    }
+
+    /// Looks for calls that need another route, if that is due. `find_call` returns a call of this
+    /// worker, and `link_rtt` the round-trip time that the link to a node has measured.
+    pub(in crate::node::worker) fn sweep<'a>(
+        &mut self,
+        now: Instant,
+        find_call: impl Fn(CallId) -> Option<&'a Call>,
+        link_rtt: impl Fn(InstanceId) -> Option<Duration>,
+        rng: &mut Rng,
+    ) -> Vec<RescueStep> {
+        let mut steps = Vec::new();
+        if self.sweep_deadline().is_none_or(|due| now < due) {
+            return steps;
+        }
+        self.suspects.next_sweep = now + SWEEP_INTERVAL;
+        for id in self.second_attempts.calls().collect::<Vec<_>>() {
+            if !find_call(id).is_some_and(Call::is_in_flight) {
+                steps.extend(self.finish_race(now, id).map(RescueStep::Send));
+            }
+        }
+        let previous = core::mem::take(&mut self.suspects.silent_since);
+        for (id, endpoint) in self.calls_at_silent_targets() {
+            let since = previous.get(&id).copied().unwrap_or(now);
+            self.suspects.silent_since.insert(id, since);
+            if since == now {
+                self.flow_moves.restart_search(id.conn);
+            }
+            if now < since + CONFIRMATION_DELAY {
+                continue;
+            }
+            if endpoint.protocol == Protocol::Udp {
+                steps.extend(self.ask_for_session(now, id, &endpoint).map(RescueStep::Send));
+            } else if let Some(call) = find_call(id) {
+                steps.extend(self.repeat(now, id, call, &link_rtt, rng).map(RescueStep::Repeat));
+            }
+        }
+        for conn in self.flow_moves.found() {
+            self.returning_clients.expect_return(now, conn);
+            steps.push(RescueStep::EndFlow(conn));
+        }
+        steps
+    }
+
+    /// Returns `true` if the stream events of `attempt` must pass [`Self::arbitrate`] or
+    /// [`Self::on_caller_event`].
+    #[inline]
+    pub(in crate::node::worker) fn may_be_in_race(&self, attempt: CallId) -> bool {
+        SecondAttempts::is_second(attempt) || !self.second_attempts.is_empty()
+    }
+
+    /// Decides what becomes of a stream event from the callee of `attempt`.
+    #[cold]
+    pub(in crate::node::worker) fn arbitrate(
+        &mut self,
+        attempt: CallId,
+        event: &StreamEvent,
+    ) -> Delivery {
+        let call = SecondAttempts::call_of(attempt);
+        match self.second_attempts.on_callee_event(attempt, event) {
+            Outcome::Deliver => Delivery::Deliver(call),
+            Outcome::Discard => Delivery::Discard,
+            Outcome::SecondFailed(target, load_tag) => {
+                self.loads.release(target, load_tag);
+                Delivery::Discard
+            }
+            Outcome::FirstWins => Delivery::FirstWins(call),
+            Outcome::SecondWins(result) => Delivery::SecondWins(call, result),
+        }
+    }
+
+    /// Handles a stream event that a caller sends to `target`. Returns the ID of the attempt that
+    /// gets the event, and the reset for a second attempt that the event makes unnecessary.
+    #[cold]
+    pub(in crate::node::worker) fn on_caller_event(
+        &mut self,
+        now: Instant,
+        target: Target,
+        call: CallId,
+        event: &StreamEvent,
+    ) -> (CallId, Option<OwnEvent>) {
+        let is_retry = matches!(event, StreamEvent::Request { .. });
+        if is_retry || matches!(event, StreamEvent::Reset(_)) && self.second_attempts.is_open(call)
+        {
+            (call, self.finish_race(now, call))
+        } else if self.second_attempts.has_moved_to(call, target) {
+            (SecondAttempts::second_id(call), None)
+        } else {
+            (call, None)
+        }
+    }
+
+    /// Records that a call has moved to its second attempt.
+    pub(in crate::node::worker) fn complete_move(&mut self, now: Instant, call: CallId) {
+        self.second_attempts.complete_move(call);
+        self.health.abandon_attempt(now, call);
+    }
+
+    /// Ends the race of a call. Returns the reset for the second attempt, which the target ignores
+    /// if that attempt has already ended.
+    pub(in crate::node::worker) fn finish_race(
+        &mut self,
+        now: Instant,
+        call: CallId,
+    ) -> Option<OwnEvent> {
+        let Leftover { target, load_tag } = self.second_attempts.finish(call)?;
+        let second = SecondAttempts::second_id(call);
+        self.health.abandon_attempt(now, second);
+        if let Some(load_tag) = load_tag {
+            self.loads.release(target, load_tag);
+        }
+        let reset = Reset { reason: Reason::Canceled, started: true };
+        Some(OwnEvent { target, call: second, event: StreamEvent::Reset(reset) })
+    }
+
+    /// Returns the requests without a response and the UDP flows whose target is silent.
+    fn calls_at_silent_targets(&self) -> Vec<(CallId, RouteKey)> {
+        let requests = self.health.unanswered_requests();
+        let first_attempts = requests.filter(|(call, ..)| !SecondAttempts::is_second(*call));
+        first_attempts
+            .chain(self.flow_moves.routes())
+            .filter(|(_, endpoint, target)| {
+                matches!(target, Target::Node(node) if self.nodes.is_silent(*node))
+                    || self.routes.availability(endpoint).is_silent(*target)
+            })
+            .map(|(call, endpoint, _)| (call, endpoint.clone()))
+            .collect()
+    }
+
+    /// Starts the second attempt of a request, if the request is safe to repeat and a responsive
+    /// upstream exists.
+    fn repeat(
+        &mut self,
+        now: Instant,
+        id: CallId,
+        call: &Call,
+        link_rtt: impl Fn(InstanceId) -> Option<Duration>,
+        rng: &mut Rng,
+    ) -> Option<OwnEvent> {
+        let (first, endpoint, head) = call.repeatable_request(now)?;
+        let refused_at = [call.refusing_targets(), self.second_attempts.admit(id)?].concat();
+        let is_forwarded = call.is_forwarded();
+        let attempt = Attempt { is_forwarded, refused_at, ..Attempt::default() };
+        let second = SecondAttempts::second_id(id);
+        let tried = Some(FailedAttempt { place: first, failure: Failure::Lost });
+        let mut pending = PendingCall { call: second, endpoint, tried, head, end: true };
+        let Verdict::Send(destination) =
+            self.choose(now, &mut pending, attempt, link_rtt, rng).verdict
+        else {
+            return None;
+        };
+        let PendingCall { endpoint, head, .. } = pending;
+        let target = destination.target;
+        let agents = self.routes.availability(&endpoint);
+        let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, agents };
+        if !signals.usability(Upstream { place: target, weight: 1 }).reaches_service() {
+            return None;
+        }
+        let result = RoutingResult {
+            target,
+            bypassed_node: None,
+            load_tag: destination.load_tag,
+            replaces: Some(first),
+            endpoint,
+            head: head.clone(),
+        };
+        self.second_attempts.begin(id, result);
+        self.begin_attempt(now, second, destination);
+        Some(OwnEvent { target, call: second, event: StreamEvent::Request { head, end: true } })
+    }
+
+    /// Asks the next responsive tunnel whether its agent has the session of a flow.
+    fn ask_for_session(
+        &mut self,
+        now: Instant,
+        flow: CallId,
+        endpoint: &RouteKey,
+    ) -> Option<OwnEvent> {
+        let agents = self.routes.availability(endpoint);
+        let signals =
+            Signals { now, is_forwarded: false, nodes: &self.nodes, loads: &self.loads, agents };
+        let upstreams = self.routes.upstreams(endpoint);
+        let (target, mut request) =
+            self.flow_moves.next_question(flow.conn, upstreams, &signals)?;
+        add_endpoint_header(&mut request, target);
+        Some(self.pings.send(now, Purpose::Session, request, target))
+    }
+}
+
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a target must stay silent before its calls get another route. The other tunnels of a
+/// frozen agent are found silent in this time, so that they do not get those calls.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);

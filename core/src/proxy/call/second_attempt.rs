@@ -1,0 +1,59 @@
+//! Which calls may be sent a second time while their first attempt continues, and how such a call
+//! moves to the second attempt (`spec/routing.md`, "Second attempts").
+
+use super::{Action, Call, Caller, ResponseProgress, Stage};
+use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::head::RequestHead;
+use crate::routing::{HEADER, RouteKey, Target};
+use http::Method;
+
+impl Call {
+    /// Returns the target, the endpoint and the head of a request that has waited long enough for a
+    /// second attempt, and that two services may run at the same time.
+    ///
+    /// An idempotent method is not enough, because a frozen agent can run its copy much later.
+    pub(crate) fn repeatable_request(
+        &self,
+        now: Instant,
+    ) -> Option<(Target, RouteKey, RequestHead)> {
+        let Stage::InFlight(target) = self.stage else { return None };
+        let (endpoint, head) = self.retry_request.as_ref()?;
+        let is_safe = [Method::GET, Method::HEAD, Method::OPTIONS].contains(&head.method);
+        let has_no_body =
+            self.record.bytes_in == 0 && self.request_body.has_ended_without_trailers();
+        let has_waited = self.record.started_at + SECOND_ATTEMPT_DELAY <= now;
+        if !(is_safe && has_no_body && has_waited) || self.wants_upgrade || self.retried_after_loss
+        {
+            return None;
+        }
+        let mut head = head.clone();
+        head.fields.retain_by_name(|name| name != HEADER.as_bytes());
+        Some((target, endpoint.clone(), head))
+    }
+
+    /// Returns whether another node has forwarded the call.
+    pub(crate) fn is_forwarded(&self) -> bool {
+        self.caller == Caller::Node
+    }
+
+    /// Cancels the attempt at `first` in favor of the second attempt, which uses up the call's retry.
+    /// Returns `false` if the call no longer waits for a response from `first`.
+    #[cold]
+    pub(super) fn give_up_attempt(&mut self, first: Target, out: &mut VecDeque<Action>) -> bool {
+        if self.stage != Stage::InFlight(first) || self.response_progress != ResponseProgress::None
+        {
+            return false;
+        }
+        self.cancel(Reason::Canceled, out);
+        self.may_have_reached_service = true;
+        self.retried_after_loss = true;
+        self.stage = Stage::Routing(None);
+        true
+    }
+}
+
+/// How long a request waits for its first attempt alone. Most requests on a congested connection
+/// are answered in this time.
+const SECOND_ATTEMPT_DELAY: Duration = Duration::from_secs(2);
