@@ -37,9 +37,9 @@
   replace: if measurement.is_complete && pressure > Pressure::Critical {
   killed-by: { tests: [server::memory] }
 - name: a-window-grows-for-a-slow-consumer
-  file: core/src/protocols/rpc/stream.rs
-  find: self.unread > self.size / 8
-  replace: self.unread > self.size
+  file: core/src/basics/backlog.rs
+  find: unread > size / 8
+  replace: unread > size
   killed-by: { tests: [rpc::window_growth] }
 - name: a-window-grows-when-a-slow-consumer-catches-up
   file: core/src/protocols/rpc/stream.rs
@@ -2661,7 +2661,7 @@
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: empty-node-serves-after-its-join-timeout
   file: core/src/node/control_plane/bootstrap.rs
-  find: "config.security_level >= SecurityLevel::Two"
+  find: "self.level >= SecurityLevel::Two"
   replace: "false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: rule-change-spares-open-calls
@@ -2747,7 +2747,7 @@
   file: core/src/protocols/http2/flow.rs
   find: least += read_ahead.bytes();
   replace: least += read_ahead.bytes() * 0;
-  killed-by: { tests: [server::http2] }
+  killed-by: { tests: [simulator::transfers::transfer_gets] }
 - name: greedy-site-starves-its-owners-other-sites
   file: core/src/basics/memory/mod.rs
   find: "&& !self.is_minor_endpoint(account, of_tenant)"
@@ -2762,4 +2762,29 @@
   file: core/src/node/worker/lifecycle/mod.rs
   find: matches!(self.phase, Phase::Draining | Phase::Drained) && !self.is_single()
   replace: "false"
-  killed-by: { tests: [server::tcp::udp] }
+  killed-by: { tests: [simulator::restarts::draining_node] }
+- name: swallowed-request-is-never-sent-again
+  file: core/src/proxy/call/second_attempt.rs
+  find: "Duration::from_secs(2);"
+  replace: "Duration::from_secs(20);"
+  killed-by: { tests: [simulator::silence::swallowed] }
+- name: swallowed-unsafe-request-is-sent-again
+  file: core/src/proxy/call/second_attempt.rs
+  find: "[Method::GET, Method::HEAD, Method::OPTIONS]"
+  replace: "[Method::GET, Method::HEAD, Method::DELETE]"
+  killed-by: { tests: [simulator::silence::swallowed] }
+- name: udp-flow-stays-on-a-silent-route
+  file: core/src/node/worker/router/flow_moves.rs
+  find: "if has_session {"
+  replace: "if false {"
+  killed-by: { tests: [simulator::silence::udp_flow] }
+- name: window-ignores-a-slow-consumer
+  file: core/src/basics/backlog.rs
+  find: "if is_standing && self.limit.is_none() {"
+  replace: "if false {"
+  killed-by: { tests: [simulator::transfers::stream_behind] }
+- name: sender-queues-a-megabyte-for-a-slow-tunnel
+  file: core/src/protocols/rpc/send_credit.rs
+  find: "self.sent_before = [previous, sent];"
+  replace: "self.sent_before = [previous * 0, sent];"
+  killed-by: { tests: [simulator::transfers::stream_behind] }

@@ -16,6 +16,7 @@ mod login;
 mod production_order;
 mod regions;
 mod regressions;
+mod restarts;
 mod scenarios;
 mod shrinking;
 mod sick_service;
