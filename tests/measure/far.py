@@ -18,7 +18,6 @@ Each table cell has the median over the rounds through Pico, followed by the med
 
 import argparse
 import contextlib
-import ctypes
 import itertools
 import json
 import os
@@ -27,10 +26,10 @@ import socket
 import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-from pathlib import Path
+
+from links import Namespace, Wire, connect, sh
 
 ARGS = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 ARGS.add_argument("pico")
@@ -46,8 +45,6 @@ ARGS.add_argument("--seconds", type=float, default=16, help="seconds to measure 
 ARGS.add_argument("--rounds", type=int, default=5)
 ARGS = ARGS.parse_args()
 
-LIBC = ctypes.CDLL(None, use_errno=True)
-CLONE_NEWNET = 0x40000000
 NEAR, FAR, SERVICE = "10.213.8.1", "10.213.8.2", 8000
 PIECE, MEGABYTE, PATIENCE = 65536, 1_000_000, 60
 COLUMNS = {
@@ -60,55 +57,15 @@ COLUMNS = {
 }
 
 
-def succeed(result):
-    if result:
-        raise OSError(ctypes.get_errno(), "network namespaces require root")
-
-
-class Namespace:
-    """A new network namespace. Sockets and processes created in its `with` block belong to it."""
-
-    def __init__(self):
-        home = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-        succeed(LIBC.unshare(CLONE_NEWNET))
-        self.home, self.here = home, os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-        succeed(LIBC.setns(home, CLONE_NEWNET))
-
-    def __enter__(self):
-        succeed(LIBC.setns(self.here, CLONE_NEWNET))
-
-    def __exit__(self, *_):
-        succeed(LIBC.setns(self.home, CLONE_NEWNET))
-
-
-def sh(line):
-    subprocess.run(line.split(), check=True)
-
-
 class Link:
     """Two network namespaces, connected by an emulated link."""
 
     def __init__(self, stack, round_trip, loss):
         self.stack = stack
         self.near, self.far = Namespace(), Namespace()
-        sock = stack.enter_context(tempfile.TemporaryDirectory()) + "/switch"
-        quiet = {"stdin": subprocess.PIPE, "stderr": subprocess.DEVNULL}
-        with self.near:
-            self.start("vde_switch", "--hub", "--tap", "way", "--sock", sock, **quiet)
-        while not Path(sock, "ctl").exists():
-            time.sleep(0.01)
-        rate, delay = ARGS.rate * 1e6 / 8, round_trip / 2000
-        wire = ["-d", str(round_trip / 2), "-b", str(int(rate))]
-        wire += ["-c", str(int(rate * (delay + ARGS.queue)))]
-        with self.far:
-            self.start("wirefilter", "-v", f"{sock}:tap://way", *wire, **quiet)
+        connect(stack, "way", {NEAR: self.near, FAR: self.far}, Wire(round_trip, ARGS.rate, ARGS.queue))
         for side, address in ((self.near, NEAR), (self.far, FAR)):
             with side:
-                while not Path("/proc/thread-self/net/dev").read_text().count("way:"):
-                    time.sleep(0.01)
-                sh("ip link set lo up")
-                sh(f"ip addr add {address}/24 dev way")
-                sh("ip link set way up")
                 if ARGS.congestion:
                     # The lock prevents Pico from switching to BBR.
                     peer = FAR if address == NEAR else NEAR

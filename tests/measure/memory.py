@@ -4,7 +4,7 @@
 Run it manually on Linux, with a hard limit of at least 11,000 file descriptors and, for `--tls`,
 with `openssl`:
 
-    tests/measure/memory.py target/release/pico [--tls] [downloads uploads lone websockets]
+    tests/measure/memory.py target/release/pico [--tls] [--http2] [downloads uploads lone websockets]
 
 All processes have `memory-limit` set to 256 MiB. The links of the agents are TCP relays on
 loopback that delay and pace their data. They model flow control, but not packet loss.
@@ -26,6 +26,7 @@ import threading
 import time
 from collections.abc import Callable
 
+import http2_stream
 from processes import Process, start, start_node
 
 ARGS = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
@@ -35,6 +36,7 @@ ARGS.add_argument("--transfers", type=int, default=1_000)
 ARGS.add_argument("--endpoints", type=int, default=1, help="endpoints that share the transfers")
 ARGS.add_argument("--websockets", type=int, default=10_000)
 ARGS.add_argument("--tls", action="store_true", help="clients use TLS")
+ARGS.add_argument("--http2", action="store_true", help="stalled transfers use HTTP/2, without TLS")
 ARGUMENTS = ARGS.parse_intermixed_args()
 
 LIMIT = "256MiB"
@@ -174,6 +176,13 @@ class Deployment:
         client.sendall(head.encode())
         return client
 
+    def open_stream(self, endpoint: str, method: str, count: int) -> http2_stream.Stream:
+        client = self.stack.enter_context(connect(self.ports["proxy"]))
+        client.settimeout(60)
+        fields = {":method": method, ":scheme": "http", ":authority": "localhost", ":path": f"/{count}",
+                  "x-pico-endpoint": endpoint}
+        return http2_stream.Stream(client, fields, has_body=method == "PUT")
+
     def link_utilization(self) -> float:
         """Returns the percentage of 100 Mbit/s at 100 ms that another endpoint's download uses."""
         self.agent("other", 0.1, 100e6)
@@ -205,6 +214,22 @@ def stall_upload(deployment: Deployment, endpoint: str, count: int) -> socket.so
         return None
 
 
+def pause_http2_download(deployment: Deployment, endpoint: str, count: int) -> socket.socket | None:
+    stream = deployment.open_stream(endpoint, "GET", ENDLESS)
+    if not stream.is_accepted():
+        return None
+    receive(stream.peer, count)
+    return stream.peer
+
+
+def stall_http2_upload(deployment: Deployment, endpoint: str, count: int) -> socket.socket | None:
+    stream = deployment.open_stream(endpoint, "PUT", count)
+    stream.peer.settimeout(1)
+    with contextlib.suppress(TimeoutError):
+        stream.send(ENDLESS)
+    return stream.peer
+
+
 def is_open(client: socket.socket) -> bool:
     established = 1
     return client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == established
@@ -214,6 +239,8 @@ def stalled_transfers(stack: contextlib.ExitStack, name: str) -> str:
     deployment = Deployment(stack, LIMIT)
     agents = [deployment.agent(f"video{index}", 0.04) for index in range(ARGUMENTS.endpoints)]
     stall = pause_download if name == "downloads" else stall_upload
+    if ARGUMENTS.http2:
+        stall = pause_http2_download if name == "downloads" else stall_http2_upload
 
     def transfer(index: int) -> socket.socket | None:
         # The first transfers run long enough to reach the largest window.
