@@ -3,7 +3,6 @@
 
 use crate::server::history_kit::{Net, START_MS, agent, column, id, story};
 use data_encoding::HEXLOWER;
-use pico_core::Instant;
 use pico_core::event::{AgentState, Event};
 use pico_core::head::Fields;
 use pico_core::internal::history::{
@@ -12,6 +11,7 @@ use pico_core::internal::history::{
 };
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record};
 use pico_core::rpc::Identity;
+use pico_core::{Instant, UnixTime};
 use pico_sim::table;
 use serde_json::json;
 use std::time::Duration;
@@ -257,6 +257,36 @@ fn entries_expire_but_open_tunnels_do_not() {
     assert_eq!((net.offline(1), &net.history(1, "old")["state"]), (json!([]), &json!("unknown")));
     assert_eq!(net.history(1, "lasting")["availability"], 1.0);
     assert_eq!(net.agents(1, &AgentFilter::default())["total"], 1);
+}
+
+/// Sets the wall clock of a node, this many days behind the correct time.
+fn set_clock(net: &mut Net, node: usize, days_behind: u64) {
+    let correct = START_MS / 1_000 + net.now.since(Instant::ZERO).as_secs();
+    net.input(node, Input::UnixTime(UnixTime::from_unix(correct - days_behind * 86_400)));
+}
+
+#[test]
+fn tunnel_opened_while_the_clock_was_behind_is_listed_once_the_clock_is_corrected() {
+    let mut net = three();
+    set_clock(&mut net, 0, 30);
+    net.open(0, "web", agent("a", 1));
+    net.pass(5);
+    set_clock(&mut net, 0, 0);
+    net.pass(5);
+    assert_eq!(net.agents(1, &AgentFilter::default())["total"], 1);
+}
+
+#[test]
+fn node_whose_clock_is_behind_does_not_expire_the_record_of_an_endpoint() {
+    let mut net = three();
+    net.open(0, "web", agent("a", 1));
+    net.pass(5);
+    set_clock(&mut net, 1, 30);
+    net.refuse(1, "web", agent("b", 2), true);
+    net.pass(5);
+    let mut records = net.nodes[2].records.values();
+    let record = records.find(|record| &*record.key == b"web").unwrap();
+    assert!(record.expires > UnixTime::from_unix(START_MS / 1_000));
 }
 
 fn with_budget(nodes: usize, budget: usize) -> Net {

@@ -209,6 +209,19 @@ impl History {
         if second > now.unix + millis(self.sweep_interval()) {
             // The clock has jumped past a sweep. Other nodes already ignore what has expired.
             self.nodes.expire(self.now().unix);
+            self.renew_own_records();
+        }
+    }
+
+    /// Rewrites the records that are about to expire although this node still needs them.
+    fn renew_own_records(&mut self) {
+        let now = self.now();
+        for endpoint in self.tunnels.keys() {
+            self.store.extend_expiry(now, endpoint);
+        }
+        let local = &self.nodes.local;
+        if local.started > 0 && local.expires < now.unix + millis(self.retention / 2) {
+            self.set_timer(Timer::WriteInstance, Duration::ZERO);
         }
     }
 
@@ -430,9 +443,7 @@ impl History {
                 }
             }
             Timer::Sweep => {
-                for endpoint in self.tunnels.keys() {
-                    self.store.extend_expiry(now, endpoint);
-                }
+                self.renew_own_records();
                 // A node that is not ready does not know which endpoints are online.
                 let is_ready = self.nodes.local.started > 0;
                 let is_offline =

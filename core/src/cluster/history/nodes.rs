@@ -31,7 +31,7 @@ pub(super) struct Instance {
     pub(super) stop_cause: Option<Cause>,
     pub(super) has_webhook: bool,
     /// When the record expires.
-    expires: Millis,
+    pub(super) expires: Millis,
 }
 
 impl Instance {

@@ -48,6 +48,8 @@ struct Slot {
     value: Arc<[u8]>,
     summary: Summary,
     expires: Millis,
+    /// When the latest version that this node has received or written expires.
+    record_expires: Millis,
     /// How far the value exceeded its capacity after it was trimmed, in bytes.
     excess_bytes: usize,
     /// Whether the record must be written even if trimming removes nothing.
@@ -135,13 +137,16 @@ impl Store {
                 MissingChanges::Others => Some(REPAIR_DELAY + self.jitter(REPAIR_DELAY)),
             };
             if let Some(delay) = delay {
-                self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
+                let slot = self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
+                slot.record_expires = slot.record_expires.max(expires);
                 let at = now.instant + delay + self.jitter(BATCH_INTERVAL);
                 return self.schedule_write(endpoint, at);
             }
         }
         self.dirty.remove(endpoint);
-        self.set(endpoint, value, &theirs.unwrap_or_default(), expires).is_changed = false;
+        let slot = self.set(endpoint, value, &theirs.unwrap_or_default(), expires);
+        slot.record_expires = expires;
+        slot.is_changed = false;
     }
 
     /// Handles the eviction of an endpoint by any node. A history that is in use is written again.
@@ -214,11 +219,14 @@ impl Store {
         let ends =
             log.entries.iter().map(|entry| nodes.end_of(entry).map_or(now.unix, |end| end.0));
         let (value, expires): (Arc<[u8]>, _) = if is_changed {
-            (log.encode().into(), ends.max().unwrap_or(now.unix) + self.retention)
+            let expires = ends.max().unwrap_or(now.unix) + self.retention;
+            // A clock that is behind must not replace the record with an expired one.
+            (log.encode().into(), expires.max(slot.record_expires))
         } else {
             (Arc::clone(&slot.value), slot.expires)
         };
         let slot = self.set(endpoint, Arc::clone(&value), &log, expires);
+        slot.record_expires = expires;
         slot.excess_bytes = value.len().saturating_sub(capacity);
         slot.is_changed = false;
         slot.next_write = Some(now.instant + WRITE_INTERVAL);
