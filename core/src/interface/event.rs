@@ -481,7 +481,7 @@ pub enum StrandedCause {
     NoOtherNode,
     /// The agents keep reconnecting to the draining node.
     SameNode,
-    /// No agent has reached another node for some time.
+    /// No agent has reached another node for some time. Not reported since version 0.1.6.
     NoProgress,
     /// The grace period is almost over.
     GracePeriod,

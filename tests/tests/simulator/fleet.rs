@@ -80,12 +80,15 @@ fn draining_node_does_not_wait_without_a_destination_or_for_redundant_tunnels() 
 fn draining_node_gives_up_on_agents_that_cannot_move() {
     let pinned = drain("node-0", &["shape.client-only-nodes=1", "shape.accept-every=0s"], None);
     assert!(matches!(pinned, (2..=4, Some(StrandedCause::SameNode))), "{pinned:?}");
-    let freeze =
-        Fault::Pause { who: "agents".into(), at: Span::millis(30_900), lasts: Span::secs(20) };
-    let frozen = drain("node-0", &[], Some(freeze));
-    assert!(matches!(frozen, (12..=16, Some(StrandedCause::NoProgress))), "{frozen:?}");
     let late = drain("node-0", &["shape.grace-period=2s"], None);
     assert!(matches!(late, (1..=3, Some(StrandedCause::GracePeriod))), "{late:?}");
+}
+
+#[test]
+fn draining_node_waits_for_dead_agents_only_until_their_tunnels_time_out() {
+    let loss = Fault::PowerLoss { who: "agents".into(), at: Span::millis(30_900), back: None };
+    let (took, _) = drain("node-0", &[], Some(loss));
+    assert!(took <= 22, "{took} s");
 }
 
 #[test]

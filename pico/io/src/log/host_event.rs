@@ -294,7 +294,8 @@ fn log_unmigrated_endpoints(endpoints: usize, examples: &str, why: StrandedCause
         return;
     }
     let hint = if why == StrandedCause::GracePeriod {
-        "raise grace-period, so that all agents have time to reconnect"
+        "check that the agents reach the other nodes, or raise grace-period so that all agents \
+            have time to reconnect"
     } else {
         "check that the agents' connect.url reaches the other nodes, and that load balancers \
             use /ready"

@@ -197,15 +197,16 @@ impl Evacuation {
     }
 
     /// Returns when and why the node gives up if there is no further progress.
+    ///
+    /// A lack of progress alone is no reason. An agent can be queued at a busy node for any time,
+    /// and one that is gone loses its tunnel at the heartbeat timeout.
     fn give_up_deadline(&self) -> (Instant, StrandedCause) {
         let (patience, cause) = if !self.has_destination {
             (Duration::ZERO, StrandedCause::NoOtherNode)
         } else if self.pinned_count >= self.dependent_endpoints.len() {
             (PINNED_TIMEOUT, StrandedCause::SameNode)
         } else {
-            let backlog = u32::try_from(self.moved_count.min(self.dependent_endpoints.len()))
-                .unwrap_or(u32::MAX);
-            (STALL_TIMEOUT + STALL_PER_ENDPOINT * backlog, StrandedCause::NoProgress)
+            return (self.hard_deadline, StrandedCause::GracePeriod);
         };
         let until = self.last_progress_at + patience;
         if until < self.hard_deadline {
@@ -228,12 +229,6 @@ impl Evacuation {
 const REDIALS_MAX: u32 = 3;
 /// How long the node waits without progress if all remaining agents keep returning to it.
 const PINNED_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the node waits without progress otherwise. It lets an agent's handshake at an
-/// unresponsive node time out, and the next attempt succeed.
-const STALL_TIMEOUT: Duration = Duration::from_secs(12);
-/// The additional wait per endpoint if a fleet stalls halfway. Attempts that have timed out can
-/// fill a load balancer's queue, which then needs time to recover.
-const STALL_PER_ENDPOINT: Duration = Duration::from_millis(250);
 /// How long before it gives up the node asks all remaining agents to move.
 const MOVE_ALL_LEAD_TIME: Duration = Duration::from_secs(6);
 /// The maximum interval between reviews while requests are paced.
