@@ -2,7 +2,7 @@
 
 use super::disruptions::{self, Disruption, Effect, RECOVERY_MAX, earlier};
 use super::routes::Destination;
-use super::{Excuse, gossipers, restarted};
+use super::{Excuse, gossipers};
 use crate::case::{Member, Role};
 use crate::kernel::NEVER;
 use crate::run::{Exit, Instance, Run};
@@ -110,7 +110,8 @@ impl Outage<'_> {
     ) -> impl Iterator<Item = Range<Instant>> {
         let run = self.run;
         self.nodes().map(move |node| {
-            let is_direct = restarted::is_single_server(run, node) && !run.case.shape.balancer;
+            let is_single = run.views.last_since(node) == node.stop_requested;
+            let is_direct = is_single && !run.case.shape.balancer;
             let end = if is_direct { run.ports_closed_at(node) } else { node.stopped_at() };
             start(run, node)..end
         })

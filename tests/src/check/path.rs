@@ -169,11 +169,13 @@ impl Path {
         })
     }
 
-    /// Returns the excuse of an upgraded or TCP connection that was open when a single server, or
-    /// the last node of a cluster, closed its ports.
+    /// Returns the excuse of an upgraded or TCP connection that was open through a single
+    /// server, or the last node of a cluster, when that node closed its ports.
     pub(super) fn single_server_exit(&self, run: &Run) -> Option<Excuse> {
         let has_closed = |node: &Instance| {
-            restarted::may_be_last(run, node) && run.ports_closed_at(node) <= self.ended
+            run.ports_closed_at(node) <= self.ended
+                && restarted::may_be_last(run, node, self.ended)
+                && uses(&self.connections(run), node.member)
         };
         let mut nodes = self.draining(run).filter(|process| process.member.role == Role::Node);
         Excuse::SingleServer.when(nodes.any(has_closed))

@@ -14,7 +14,7 @@ use core::ops::Range;
 use core::time::Duration;
 use pico_core::{Instant, Reason};
 
-/// Checks when a single server closes its ports and exits, and the first requests of its successor.
+/// Checks when the last node closes its ports and exits, and the first requests of its successor.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     new: Cursor,
@@ -49,8 +49,7 @@ impl Checker {
             return Ok(());
         }
         self.transfers.extend(other_transfers(run));
-        let mut alone = run.instances.of(Role::Node).filter(|node| is_single_server(run, node));
-        alone.try_for_each(|node| self.check_shutdown(run, node))
+        run.instances.of(Role::Node).try_for_each(|node| self.check_shutdown(run, node))
     }
 
     fn check_shutdown(&self, run: &Run, node: &Instance) -> Result<(), Violation> {
@@ -59,18 +58,21 @@ impl Checker {
         else {
             return Ok(());
         };
-        if !run.verdicts.judge_unless(fault_excuse(run, stop..exit)) {
+        let Some(alone) = run.views.last_since(node) else { return Ok(()) };
+        if !run.verdicts.judge_unless(fault_excuse(run, alone..exit)) {
             return Ok(());
         }
         let delay = drain_delay(run);
         let is_long =
             |it: &&Transfer| it.period.end.since(it.period.start) + MARGIN > SHORT_REQUEST;
         let long = self.transfers.iter().filter(is_long).filter(|it| it.period.start < closed);
-        let calm = long.fold(stop + delay.end, |calm, it| calm.max(it.period.end + SHORT_REQUEST));
-        // The server cannot know that a request which has only just arrived will be long.
-        let is_recent = |it: &&Transfer| closed < it.received + SHORT_REQUEST + MARGIN;
+        let calm = long.fold(alone + delay.end, |calm, it| calm.max(it.period.end + SHORT_REQUEST));
+        // The server cannot know that a request which has only just arrived will be long. While
+        // a node has a peer, it closes its ports whatever is in flight.
+        let is_recent =
+            |it: &&Transfer| closed < alone || closed < it.received + SHORT_REQUEST + MARGIN;
         let recent = self.transfers.iter().filter(is_recent).filter(|it| it.period.start < exit);
-        let idle = recent.fold(closed, |idle, it| idle.max(it.period.end));
+        let idle = recent.fold(closed.max(alone), |idle, it| idle.max(it.period.end));
         let what = if closed + MARGIN < stop + delay.start {
             "closed its ports before the end of its drain delay"
         } else if closed > calm + SHORT_REQUEST * 2 + MARGIN {
@@ -138,14 +140,9 @@ fn other_transfers(run: &Run) -> Vec<Transfer> {
     all
 }
 
-/// Returns whether a node knew no live peer when its shutdown began.
-pub(super) fn is_single_server(run: &Run, node: &Instance) -> bool {
-    run.case.shape.nodes == 1 || !run.views.has_peers(node)
-}
-
-/// Returns whether a node can have become the last one before its exit.
-pub(super) fn may_be_last(run: &Run, node: &Instance) -> bool {
-    let exit = node.ended.unwrap_or(run.world.now());
+/// Returns whether a draining node can have become the last one by a time.
+pub(super) fn may_be_last(run: &Run, node: &Instance, by: Instant) -> bool {
+    let exit = node.ended.unwrap_or(by).min(by);
     let drain = node.stop_requested.unwrap_or(exit)..exit;
     let stays =
         |other: &Instance| other.stopped_at() > exit && run.views.lists(node, other, &drain);

@@ -381,7 +381,10 @@ impl Run {
                 self.world.send(machine, gossip::Order::Drain);
                 self.world.send(machine, gossip::Order::Leave);
             }
-            Role::Node => self.world.send(machine, Message::drain()),
+            Role::Node => {
+                self.world.send(machine, Message::drain());
+                self.observe_last_nodes();
+            }
             Role::Agent => {
                 for machine in &instance.machines {
                     self.world.send(*machine, agent::Message::Drain);

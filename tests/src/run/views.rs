@@ -9,8 +9,8 @@ use crate::kernel::MachineId;
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::gossip::State;
 use pico_core::gossip::directory::Replica;
+use pico_core::gossip::{Machine, State};
 use pico_core::node::ControlPlane;
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     ready: BTreeMap<MachineId, Instant>,
-    /// Whether a node listed a live peer when it was last observed before its shutdown.
-    has_peers: BTreeMap<MachineId, bool>,
+    /// When a draining node first listed no peer that stays.
+    last_since: BTreeMap<MachineId, Instant>,
     peers: BTreeMap<(MachineId, MachineId), Peer>,
     last_update: Instant,
 }
@@ -40,9 +40,9 @@ impl Views {
         self.ready.get(&node.machines[0]).copied()
     }
 
-    /// Returns whether a node lists a live peer, or did so when its shutdown began.
-    pub(crate) fn has_peers(&self, node: &Instance) -> bool {
-        self.has_peers.get(&node.machines[0]) == Some(&true)
+    /// Returns when a draining node was first observed to know that all its peers are gone or drain.
+    pub(crate) fn last_since(&self, node: &Instance) -> Option<Instant> {
+        self.last_since.get(&node.machines[0]).copied()
     }
 
     /// Returns whether `node` listed `other` as alive throughout a period.
@@ -92,10 +92,6 @@ impl Run {
         let nodes = gossipers::running(self).into_iter();
         let nodes: Vec<_> = nodes.filter_map(|node| Some((node, self.gossip(node)?))).collect();
         for (node, gossip) in &nodes {
-            if node.stop_requested.is_none() {
-                let has_peers = gossip.members().any(|member| member.state.is_live());
-                views.has_peers.insert(node.machines[0], has_peers);
-            }
             for member in gossip.members().filter(|member| member.state == State::Alive) {
                 let id = member.boot;
                 let Some((other, owner)) = nodes.iter().find(|(_, it)| it.me().boot == id) else {
@@ -110,6 +106,22 @@ impl Run {
             }
         }
         self.views = views;
+        self.observe_last_nodes();
+    }
+
+    /// Records the draining nodes that know no peer that stays. This also runs at each signal,
+    /// because a peer can have joined or left since the last round of checks.
+    pub(super) fn observe_last_nodes(&mut self) {
+        let has_staying_peer = |node: &Instance| {
+            let mut peers = self.gossip(node).into_iter().flat_map(Machine::members);
+            peers.any(|peer| matches!(peer.state, State::Alive | State::Suspect))
+        };
+        let mut nodes = gossipers::running(self);
+        nodes.retain(|node| node.stop_requested.is_some() && !has_staying_peer(node));
+        let machines: Vec<_> = nodes.iter().map(|node| node.machines[0]).collect();
+        for machine in machines {
+            self.views.last_since.entry(machine).or_insert(self.world.now());
+        }
     }
 }
 
