@@ -56,6 +56,10 @@ impl<T> StreamMap<T> {
         Some(value)
     }
 
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.entries.iter_mut().filter_map(|(_, value)| value.as_mut())
+    }
+
     /// Iterates over all streams in ascending ID order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamId, &T)> {
         self.iter_after(StreamId::default())

@@ -114,7 +114,7 @@ pub(in crate::node) trait Connection {
         None
     }
 
-    /// Passes each of a client's calls in flight to `visit`.
+    /// Passes each call in flight that arrived on this connection to `visit`.
     fn visit_calls(&mut self, _visit: &mut dyn FnMut(&mut Call)) {}
 
     /// Handles a stream event from the callee, for the call with serial number `serial`.

@@ -560,6 +560,10 @@ impl Connection for InboundLink {
         self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
+    fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
+        self.calls.values_mut().for_each(|call| visit(call));
+    }
+
     fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         let now = self.clock.advance(now);
         if let StreamEvent::Reset(reset) = event {
