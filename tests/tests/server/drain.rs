@@ -266,6 +266,24 @@ fn single_server_keeps_its_ports_open_during_a_long_request() {
 }
 
 #[test]
+fn last_running_node_waits_for_no_forwarded_session() {
+    let mut cluster = Cluster::with(&[1, 1], join_cluster);
+    let agent = cluster.online(0, 0, "a");
+    // A long request keeps the other node running.
+    let busy = cluster.online(1, 0, "b");
+    cluster.await_routes();
+    cluster.ask(1, 0, &GET.replace(": a", ": b"));
+    cluster.called(busy);
+    cluster.ask(1, 0, GET);
+    let (stream, _) = cluster.called(agent);
+    cluster.respond(agent, stream, &[("content-type", "text/event-stream")], false);
+    cluster.nodes[1].drain();
+    cluster.nodes[0].drain();
+    cluster.pass(delay() * 2);
+    assert!(cluster.nodes[0].is_done());
+}
+
+#[test]
 fn last_running_node_serves_until_just_before_it_exits() {
     // The other node has left, is still draining, or starts to drain later.
     for (other_stops_at, other_is_busy) in [(0, false), (0, true), (11, true)] {

@@ -408,7 +408,7 @@ pub enum ToWorker {
     ReportActivity,
     /// Stop accepting connections on a single server, and finish the requests in flight.
     ClosePorts,
-    /// Start a graceful shutdown.
+    /// Start or continue a graceful shutdown in which other nodes take over.
     Drain,
     /// Close all connections, because all clients and forwarding nodes have finished or the
     /// shutdown grace period has expired.

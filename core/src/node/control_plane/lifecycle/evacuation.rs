@@ -11,7 +11,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, StrandedCause};
 use crate::node::control_plane::routing::TunnelCounts;
-use crate::node::model::config::NodeConfig;
 use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes};
 
 /// The progress of a draining node's agents toward other nodes.
@@ -59,9 +58,12 @@ struct PeakTunnelCounts {
 }
 
 impl Evacuation {
-    pub(super) fn new(now: Instant, config: &NodeConfig, routes: &Routes, peers: &Peers) -> Self {
-        // Leave a part of the grace period for the requests that arrive last.
-        let hard_deadline = now + config.grace_period / 10 * 9;
+    pub(super) fn new(
+        now: Instant,
+        hard_deadline: Instant,
+        routes: &Routes,
+        peers: &Peers,
+    ) -> Self {
         let mut evacuation = Self { last_progress_at: now, hard_deadline, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
         for (endpoint, _) in routes.entries() {

@@ -80,7 +80,8 @@ enum Stage {
 struct Drain {
     /// The workers on which clients or forwarding nodes have not finished yet.
     busy_workers: Vec<WorkerId>,
-    /// The end of the grace period.
+    grace_end: Instant,
+    /// When the remaining calls are interrupted.
     deadline: Instant,
     /// The number of workers that have not yet reported their calls in flight.
     unreported_workers: u16,
@@ -117,33 +118,23 @@ impl Lifecycle {
         }
         let workers = self.config.workers;
         let grace_end = cx.now + self.config.grace_period;
-        let is_single = self.config.is_last_node(cx.peers);
-        let wait = if is_single {
-            Wait::ShortRequests(SingleDrain::new(cx.now, workers, grace_end))
-        } else if self.config.gossip.is_some() {
-            Wait::Agents(Box::new(Evacuation::new(cx.now, &self.config, cx.routes, cx.peers)))
-        } else {
-            Wait::Nothing
-        };
         self.stage = Stage::Draining(Drain {
             busy_workers: (0..workers).map(WorkerId).collect(),
-            // A single server can accept requests until its grace period ends.
-            deadline: if is_single { grace_end + SHORT_REQUEST } else { grace_end },
+            grace_end,
+            deadline: grace_end,
             unreported_workers: workers,
             calls: 0,
-            wait,
+            wait: Wait::Nothing,
         });
         self.actions.push_back(Action::History(history::Input::Drain));
         self.actions.push_back(Action::Gossip(gossip::Input::Drain));
         self.broadcast(ToWorker::Ready(false));
+        let is_single = self.config.is_last_node(cx.peers);
         if is_single {
-            return self.broadcast(ToWorker::DrainSingle);
+            self.drain_as_last_node(cx.now);
+        } else {
+            self.drain_as_member(cx);
         }
-        if self.stage.evacuation().is_some_and(|evacuation| evacuation.is_paced()) {
-            self.broadcast(ToWorker::DeferMoves);
-        }
-        self.advance_evacuation(cx);
-        self.broadcast(ToWorker::Drain);
     }
 
     /// Adds a worker's calls in flight at the start of the drain, and logs the total once all
@@ -165,15 +156,26 @@ impl Lifecycle {
 
     pub(super) fn on_peers_changed(&mut self, cx: &Context<'_>) {
         let Stage::Draining(drain) = &mut self.stage else { return };
-        let Wait::Agents(evacuation) = &mut drain.wait else { return };
-        if !self.config.is_last_node(cx.peers) {
-            return evacuation.set_peers(cx.now, cx.routes, cx.peers);
+        match &mut drain.wait {
+            Wait::Agents(evacuation) => {
+                if !self.config.is_last_node(cx.peers) {
+                    return evacuation.set_peers(cx.now, cx.routes, cx.peers);
+                }
+                // The other nodes are gone, or stop too, so clients now depend on this node's
+                // restart.
+                self.broadcast(ToWorker::AwaitAgents(false));
+                self.drain_as_last_node(cx.now);
+            }
+            // A node has joined that can take over, so the agents must not stay until the exit.
+            Wait::ShortRequests(_) if !self.config.is_last_node(cx.peers) => {
+                self.drain_as_member(cx);
+                if !self.stage.evacuation().is_some_and(|evacuation| evacuation.is_paced()) {
+                    // An earlier evacuation can have deferred some requests.
+                    self.broadcast(ToWorker::AskAllToMove);
+                }
+            }
+            Wait::ShortRequests(_) | Wait::Nothing => {}
         }
-        // The other nodes are gone, or stop too, so clients now depend on this node's restart.
-        drain.wait =
-            Wait::ShortRequests(SingleDrain::new(cx.now, self.config.workers, drain.deadline));
-        drain.deadline = drain.deadline + SHORT_REQUEST;
-        self.broadcast(ToWorker::DrainSingle);
     }
 
     pub(super) fn on_route_changed(
@@ -335,6 +337,33 @@ impl Lifecycle {
                 Readiness::Draining
             }
         }
+    }
+
+    /// Keeps the ports open, because no other node can take over.
+    fn drain_as_last_node(&mut self, now: Instant) {
+        let Stage::Draining(drain) = &mut self.stage else { return };
+        drain.wait =
+            Wait::ShortRequests(SingleDrain::new(now, self.config.workers, drain.grace_end));
+        // A single server can accept requests until its grace period ends.
+        drain.deadline = drain.grace_end + SHORT_REQUEST;
+        self.broadcast(ToWorker::DrainSingle);
+    }
+
+    /// Moves the agents and clients to other nodes.
+    fn drain_as_member(&mut self, cx: &Context<'_>) {
+        let Stage::Draining(drain) = &mut self.stage else { return };
+        if self.config.gossip.is_some() {
+            // Leave a part of the grace period for the requests that arrive last.
+            let reserve = self.config.grace_period / 10;
+            let limit = cx.now + drain.grace_end.since(cx.now + reserve);
+            let evacuation = Evacuation::new(cx.now, limit, cx.routes, cx.peers);
+            drain.wait = Wait::Agents(Box::new(evacuation));
+        }
+        if self.stage.evacuation().is_some_and(|evacuation| evacuation.is_paced()) {
+            self.broadcast(ToWorker::DeferMoves);
+        }
+        self.advance_evacuation(cx);
+        self.broadcast(ToWorker::Drain);
     }
 
     /// Passes an input to the drain of a single server, if there is one, and performs its next

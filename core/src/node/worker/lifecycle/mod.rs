@@ -147,8 +147,14 @@ impl Lifecycle {
     }
 
     /// Starts the first shutdown step: agents are asked to reconnect elsewhere, and clients are
-    /// served as before.
+    /// served as before. A worker that has drained as a single server returns to this step.
     pub(super) fn start_drain_delay(&mut self, now: Instant) -> Vec<Step> {
+        if self.single_drain.take().is_some()
+            && let Phase::DrainDelay { until, .. } = &mut self.phase
+        {
+            *until = (*until).max(now);
+            return vec![Step::Notify(ShutdownStep::Announce)];
+        }
         if self.phase != Phase::Serving {
             return Vec::new();
         }
@@ -163,8 +169,8 @@ impl Lifecycle {
         if !matches!(self.phase, Phase::Serving | Phase::DrainDelay { .. } | Phase::Draining) {
             return Vec::new();
         }
-        self.single_drain = Some(SingleDrain::new(now, self.config.grace_period));
         let steps = self.start_drain_delay(now);
+        self.single_drain = Some(SingleDrain::new(now, self.config.grace_period));
         if !self.config.is_drain_delay_set && self.phase != Phase::Draining {
             let until = now + single_drain::DRAIN_DELAY;
             self.phase = Phase::DrainDelay { until, limit: until };

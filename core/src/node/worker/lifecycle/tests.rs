@@ -51,6 +51,15 @@ fn requests_extend_the_drain_delay_up_to_half_the_grace_period() {
 }
 
 #[test]
+fn last_node_asks_its_agents_to_move_once_a_peer_appears() {
+    let mut lifecycle = lifecycle();
+    lifecycle.start_single_drain(at(0));
+    assert_eq!(lifecycle.start_drain_delay(at(20)), [Step::Notify(ShutdownStep::Announce)]);
+    assert!(!lifecycle.is_single());
+    assert_eq!(lifecycle.deadline(), Some(at(20)));
+}
+
+#[test]
 fn drain_delay_lasts_while_agents_are_moving() {
     let mut lifecycle = lifecycle();
     lifecycle.start_drain_delay(at(0));
