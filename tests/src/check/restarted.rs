@@ -9,6 +9,7 @@ use super::routes::UNDISTURBED;
 use super::{Cursor, Excuse, Violation, connections, disruptions};
 use crate::actors::Outcome;
 use crate::case::Role;
+use crate::kernel::NEVER;
 use crate::run::{Exit, Instance, Phase, Run};
 use core::ops::Range;
 use core::time::Duration;
@@ -53,12 +54,16 @@ impl Checker {
     }
 
     fn check_shutdown(&self, run: &Run, node: &Instance) -> Result<(), Violation> {
-        let closed = run.world.proxy_port_closed_at(node.workers());
-        let (Some(stop), Some(closed), Some(exit)) = (node.stop_requested, closed, node.ended)
-        else {
+        // Each worker of a cluster's node has its own drain delay.
+        let first_closed = run.ports_closed_at(node);
+        let closed = run.world.proxy_port_closures(node.workers()).max().unwrap_or(NEVER);
+        let (Some(stop), Some(alone), Some(exit)) = (
+            node.stop_requested,
+            run.views.last_since(node),
+            node.ended.filter(|at| closed <= *at),
+        ) else {
             return Ok(());
         };
-        let Some(alone) = run.views.last_since(node) else { return Ok(()) };
         if !run.verdicts.judge_unless(fault_excuse(run, alone..exit)) {
             return Ok(());
         }
@@ -73,7 +78,7 @@ impl Checker {
             |it: &&Transfer| closed < alone || closed < it.received + SHORT_REQUEST + MARGIN;
         let recent = self.transfers.iter().filter(is_recent).filter(|it| it.period.start < exit);
         let idle = recent.fold(closed.max(alone), |idle, it| idle.max(it.period.end));
-        let what = if closed + MARGIN < stop + delay.start {
+        let what = if first_closed + MARGIN < stop + delay.start {
             "closed its ports before the end of its drain delay"
         } else if closed > calm + SHORT_REQUEST * 2 + MARGIN {
             "kept running although no long request was in flight"

@@ -415,7 +415,7 @@ impl Run {
 
     /// Returns when a node closed its proxy port or exited, or [`NEVER`].
     pub fn ports_closed_at(&self, node: &Instance) -> Instant {
-        self.world.proxy_port_closed_at(node.workers()).or(node.ended).unwrap_or(NEVER)
+        self.world.proxy_port_closures(node.workers()).chain(node.ended).min().unwrap_or(NEVER)
     }
 
     /// Returns whether a fault or packet loss has affected a connection, or its continuation behind

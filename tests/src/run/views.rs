@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Views {
     ready: BTreeMap<MachineId, Instant>,
-    /// When a draining node first listed no peer that stays.
+    /// Since when a draining node has listed no peer that stays.
     last_since: BTreeMap<MachineId, Instant>,
     peers: BTreeMap<(MachineId, MachineId), Peer>,
     last_update: Instant,
@@ -40,7 +40,8 @@ impl Views {
         self.ready.get(&node.machines[0]).copied()
     }
 
-    /// Returns when a draining node was first observed to know that all its peers are gone or drain.
+    /// Returns since when a draining node has known that all its peers are gone or drain. A peer
+    /// that appears after the ports have closed changes nothing.
     pub(crate) fn last_since(&self, node: &Instance) -> Option<Instant> {
         self.last_since.get(&node.machines[0]).copied()
     }
@@ -75,6 +76,7 @@ impl Run {
         if self.case.shape.gossip_only || now > at(self.case.heal) + OBSERVATION {
             return;
         }
+        self.observe_last_nodes();
         let mut views = core::mem::take(&mut self.views);
         for node in self.instances.alive() {
             if self.world.last_pending(node.machines[0]) > views.ready_at(node) {
@@ -106,7 +108,6 @@ impl Run {
             }
         }
         self.views = views;
-        self.observe_last_nodes();
     }
 
     /// Records the draining nodes that know no peer that stays. This also runs at each signal,
@@ -116,12 +117,17 @@ impl Run {
             let mut peers = self.gossip(node).into_iter().flat_map(Machine::members);
             peers.any(|peer| matches!(peer.state, State::Alive | State::Suspect))
         };
-        let mut nodes = gossipers::running(self);
-        nodes.retain(|node| node.stop_requested.is_some() && !has_staying_peer(node));
-        let machines: Vec<_> = nodes.iter().map(|node| node.machines[0]).collect();
-        for machine in machines {
-            self.views.last_since.entry(machine).or_insert(self.world.now());
+        let mut last_since = self.views.last_since.clone();
+        for node in gossipers::running(self).into_iter().filter(|it| it.stop_requested.is_some()) {
+            let closed = self.world.proxy_port_closures(node.workers()).max();
+            if !has_staying_peer(node) {
+                last_since.entry(node.machines[0]).or_insert(self.world.now());
+            } else if closed.is_none_or(|closed| self.views.last_update <= closed) {
+                // The peer can have appeared before the ports closed.
+                last_since.remove(&node.machines[0]);
+            }
         }
+        self.views.last_since = last_since;
     }
 }
 

@@ -84,13 +84,13 @@ impl World {
         &self.out.flow_decisions
     }
 
-    /// Returns when the first of these state machines stopped listening on the proxy port.
-    pub fn proxy_port_closed_at(&self, machines: &[MachineId]) -> Option<Instant> {
+    /// Iterates over the times at which these state machines stopped listening on the proxy port.
+    /// The time is `NEVER` for one that has not.
+    pub fn proxy_port_closures(&self, machines: &[MachineId]) -> impl Iterator<Item = Instant> {
+        let closures = &self.out.proxy_port_closures;
         machines
             .iter()
-            .filter_map(|machine| self.out.proxy_port_closures.get(machine))
-            .min()
-            .copied()
+            .map(|machine| closures.get(machine).copied().unwrap_or(crate::kernel::NEVER))
     }
 
     /// Returns when a control plane was last pending, which can last for less than a round of checks.
