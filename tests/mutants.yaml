@@ -2760,7 +2760,7 @@
   killed-by: { tests: [server::isolation] }
 - name: draining-node-closes-its-udp-ports
   file: core/src/node/worker/lifecycle/mod.rs
-  find: matches!(self.phase, Phase::Draining | Phase::Drained) && !self.is_single()
+  find: matches!(self.phase, Phase::Draining | Phase::Drained) && self.has_closed_ports_as_member
   replace: "false"
   killed-by: { tests: [simulator::restarts::draining_node] }
 - name: swallowed-request-is-never-sent-again
@@ -2788,3 +2788,8 @@
   find: "self.sent_before = [previous, sent];"
   replace: "self.sent_before = [previous * 0, sent];"
   killed-by: { tests: [simulator::transfers::stream_behind] }
+- name: losing-attempt-discards-the-delayed-response
+  file: core/src/node/worker/calls.rs
+  find: "&& !self.router.has_left(call, target)"
+  replace: ""
+  killed-by: { tests: [server::bandwidth] }

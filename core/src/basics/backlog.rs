@@ -68,7 +68,12 @@ impl Backlog {
         if span >= period {
             let consumed = u128::try_from(limit.consumed_in_period).unwrap_or_default();
             let bytes = consumed * period.as_micros() / span.as_micros();
-            limit.bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+            // A longer gap is another pause, which says nothing about the consumer's speed.
+            limit.bytes = if span < LIMIT_LIFETIME.max(2 * period) {
+                usize::try_from(bytes).unwrap_or(usize::MAX)
+            } else {
+                size
+            };
             limit.period_start = now;
             limit.consumed_in_period = 0;
         }

@@ -5,10 +5,13 @@
 use crate::server::kit::stream_events::{GET, body, fields};
 use crate::server::kit::{Agent, At, Cluster, Rig, Uploader, data};
 use crate::server::management_kit::{managed, node, ok};
+use crate::server::silent_tunnels::run_for;
 use crate::server::tcp::{accept, direct};
+use http::StatusCode;
+use pico_core::head::ResponseHead;
 use pico_core::host::Port;
-use pico_core::rpc::{Reset, StreamEvent};
-use pico_core::{Limits, Reason};
+use pico_core::rpc::{self, Reset, StreamEvent};
+use pico_core::{Limits, Machine as _, Reason, tunnel};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,6 +110,26 @@ fn uploads_and_their_responses_are_slowed_down_without_a_timeout() {
         assert_eq!((client.status, client.body.len()), (200, 2_500));
         c.rest();
     }
+}
+
+#[test]
+fn delayed_response_of_a_second_attempt_outlives_the_reset_of_the_first() {
+    let mut rig = node(0);
+    limit(&mut rig, r#""bandwidth": 1000"#);
+    let mut frozen = Agent::online(&mut rig, 0, "a");
+    let client = rig.ask(0, GET);
+    frozen.called(&mut rig);
+    let mut healthy = Agent::online(&mut rig, 0, "a");
+    run_for(&mut rig, SECOND * 3, &mut [&mut healthy]);
+    let (stream, _) = healthy.called(&mut rig);
+    // The headers and the body arrive in one read.
+    let head = ResponseHead::new(StatusCode::OK, b"OK", fields(&[]));
+    let word = StreamEvent::Response { head, end: false };
+    healthy.tunnel.handle(rig.now, tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
+    healthy.say(&mut rig, stream, data(&[b'#'; 3_000], true));
+    run_for(&mut rig, SECOND * 3, &mut [&mut healthy]);
+    assert_eq!(received(&mut rig, client), 3_000);
+    assert_eq!(rig.calls(), 0);
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn min_rtt_is_reported_for_tunnels_and_links_but_not_clients() {
 }
 
 /// Advances the time in small steps, during which only the `running` agents respond.
-fn run_for(rig: &mut Rig, span: Duration, running: &mut [&mut Agent]) {
+pub(super) fn run_for(rig: &mut Rig, span: Duration, running: &mut [&mut Agent]) {
     for _ in 0..span.as_millis() / 50 {
         for agent in &mut *running {
             agent.pump(rig);

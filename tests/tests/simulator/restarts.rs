@@ -88,6 +88,17 @@ fn only_running_node_refuses_its_clients_no_longer_than_after_a_crash() {
 }
 
 #[test]
+fn nodes_that_stop_together_refuse_their_clients_no_longer_than_after_a_crash() {
+    for seed in 1..=effort::of(1, 2, 10) {
+        let mut case = only_node(seed, false);
+        case.shape.nodes = 2;
+        case.shape.tunnels = 1;
+        let [crash, stop] = after_crash_and_stop(&case, "nodes", longest_http_gap);
+        assert!(stop <= crash + TOLERANCE, "seed {seed}: {stop:?} instead of {crash:?}");
+    }
+}
+
+#[test]
 fn draining_node_refuses_udp_clients_no_longer_than_after_a_crash() {
     // The visitors' idle connections keep the node draining for its whole grace period.
     let mut case = Case { faults: Vec::new(), heal: Span::secs(100), ..template("udp") };

@@ -156,6 +156,23 @@ fn swallowed_safe_request_is_sent_again_within_three_seconds() {
 }
 
 #[test]
+fn request_on_an_endpoints_only_tunnel_is_sent_again_once_the_agent_is_back() {
+    let mut case = silent_agent();
+    case.shape.nodes = 1;
+    case.shape.agents = 1;
+    case.shape.tunnels = 1;
+    case.shape.lanes = 64;
+    let back = Some(Span::secs(4));
+    case.faults = vec![Fault::PowerLoss { who: "agent-0".into(), at: FAULT_AT, back }];
+    let run = play_untraced(case);
+    let mut waits: Vec<_> =
+        records(&run).into_iter().filter(|record| is_safe(&run, record.id)).collect();
+    waits.sort_by_key(|record| record.ended.since(record.began));
+    let longest = waits.last().map(|record| record.ended.since(record.began));
+    assert!(longest.is_some_and(|wait| (4..8).contains(&wait.as_secs())), "{longest:?}");
+}
+
+#[test]
 fn udp_flow_moves_from_a_silent_link_to_another_tunnel_of_its_agent() {
     let mut case = template("udp");
     case.heal = Span::secs(80);

@@ -117,6 +117,9 @@ pub(in crate::node) trait Connection {
     /// Passes each call in flight that arrived on this connection to `visit`.
     fn visit_calls(&mut self, _visit: &mut dyn FnMut(&mut Call)) {}
 
+    /// Passes each call and its serial number to `inspect`.
+    fn inspect_calls(&self, _inspect: &mut dyn FnMut(u64, &Call)) {}
+
     /// Handles a stream event from the callee, for the call with serial number `serial`.
     fn on_callee_event(&mut self, _now: Instant, _serial: u64, _event: StreamEvent) {}
 

@@ -1,13 +1,16 @@
 //! Takes each call through the limiter and the router, and delivers its stream events.
 
 use super::Worker;
-use super::connections::{Entry, Kind};
+use super::connections::{Connections, Entry, Kind};
 use super::limiter::{RateCheck, RateVerdict, Request, Wait};
+use super::links::Links;
 use super::reporter::Count;
-use super::router::{Attempt, Delivery, Destination, OwnEvent, RescueStep, Router, Verdict};
+use super::router::{
+    Attempt, Delivery, Destination, OwnEvent, RescueStep, Router, Surroundings, Verdict,
+};
 use crate::access::auth::TokenName;
 use crate::access::quotas::{RateKey, RateReceipt};
-use crate::basics::id::ConnId;
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::outbox::release_read_buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -191,7 +194,8 @@ impl Worker {
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
     pub(super) fn send_to_callee(&mut self, target: Target, mut call: CallId, event: StreamEvent) {
-        if self.io.has_tenants() {
+        // The reset of an attempt that has lost a race must not discard the winner's delayed data.
+        if self.io.has_tenants() && !self.router.has_left(call, target) {
             self.limiter.shape_caller_event(&self.io, call, &event);
         }
         if self.router.may_be_in_race(call) {
@@ -341,9 +345,8 @@ impl Worker {
         while let Some(reset) = self.router.expire_ping(now) {
             self.send_own_event(reset);
         }
-        let find_call = |call| self.conns.call(call);
-        let link_rtt = |node| self.links.min_rtt(&self.conns, node);
-        for step in self.router.sweep(now, find_call, link_rtt, &mut self.rng) {
+        let parts = SweptParts { worker: self.io.id, conns: &self.conns, links: &self.links };
+        for step in self.router.sweep(now, &parts, &mut self.rng) {
             match step {
                 RescueStep::Repeat(request) => {
                     self.reporter.count(Count::CallRetried);
@@ -390,5 +393,26 @@ impl Worker {
 
     fn send_own_event(&mut self, own: OwnEvent) {
         self.send_to_callee(own.target, own.call, own.event);
+    }
+}
+
+/// The parts that the router's sweep reads.
+struct SweptParts<'a> {
+    worker: WorkerId,
+    conns: &'a Connections,
+    links: &'a Links,
+}
+
+impl Surroundings for SweptParts<'_> {
+    fn call(&self, id: CallId) -> Option<&Call> {
+        self.conns.call(id)
+    }
+
+    fn inspect_calls(&self, inspect: &mut dyn FnMut(CallId, &Call)) {
+        self.conns.inspect_calls(self.worker, inspect);
+    }
+
+    fn link_rtt(&self, node: InstanceId) -> Option<Duration> {
+        self.links.min_rtt(self.conns, node)
     }
 }

@@ -114,4 +114,4 @@ const COMMITMENT_MAX: usize = 16 * 1024 * 1024;
 /// twice what the fastest tunnel writes at once.
 const READ_AHEAD_MAX: usize = 1024 * 1024;
 /// The data that waits for the connection lasts for one or two of these periods.
-const THROUGHPUT_PERIOD: Duration = Duration::from_millis(100);
+const THROUGHPUT_PERIOD: Duration = Duration::from_millis(50);

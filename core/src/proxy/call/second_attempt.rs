@@ -6,31 +6,40 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::RequestHead;
+use crate::protocols::http1::rules;
 use crate::routing::{HEADER, RouteKey, Target};
 use http::Method;
 
 impl Call {
-    /// Returns the target, the endpoint and the head of a request that has waited long enough for a
-    /// second attempt, and that two services may run at the same time.
+    /// Returns the target and the endpoint of a request that has no response, and that two services
+    /// may run at the same time.
     ///
     /// An idempotent method is not enough, because a frozen agent can run its copy much later.
-    pub(crate) fn repeatable_request(
-        &self,
-        now: Instant,
-    ) -> Option<(Target, RouteKey, RequestHead)> {
+    pub(crate) fn repeatable_route(&self) -> Option<(Target, &RouteKey)> {
         let Stage::InFlight(target) = self.stage else { return None };
         let (endpoint, head) = self.retry_request.as_ref()?;
         let is_safe = [Method::GET, Method::HEAD, Method::OPTIONS].contains(&head.method);
         let has_no_body =
             self.record.bytes_in == 0 && self.request_body.has_ended_without_trailers();
+        let has_header = |name: &&str| head.fields.get(name).is_some();
+        let is_repeatable = is_safe
+            && has_no_body
+            && !self.retried_after_loss
+            && !["upgrade", rules::CONNECTION_ID_HEADER].iter().any(has_header);
+        is_repeatable.then_some((target, endpoint))
+    }
+
+    /// Returns the head for a second attempt, once the request has waited long enough for one.
+    pub(crate) fn head_to_repeat(&self, now: Instant) -> Option<RequestHead> {
         let has_waited = self.record.started_at + SECOND_ATTEMPT_DELAY <= now;
-        if !(is_safe && has_no_body && has_waited) || self.wants_upgrade || self.retried_after_loss
-        {
-            return None;
-        }
-        let mut head = head.clone();
+        let mut head = self.retry_request.as_ref().filter(|_| has_waited)?.1.clone();
         head.fields.retain_by_name(|name| name != HEADER.as_bytes());
-        Some((target, endpoint.clone(), head))
+        Some(head)
+    }
+
+    /// Returns whether the caller has sent more than `bytes`, or cannot send for lack of credit.
+    pub(crate) fn is_sending_beyond(&self, bytes: u64) -> bool {
+        self.record.bytes_in > bytes || !self.request_body.awaits_sender()
     }
 
     /// Returns whether another node has forwarded the call.

@@ -1,7 +1,8 @@
 //! Adapts the kernel's send queue and congestion control to the link that a socket crosses.
 //!
 //! All calls of a tunnel share one socket, so they wait behind each other's unsent data and share
-//! one congestion window. On any other socket, unsent data only delays a live stream. On systems without the socket options, this has no effect.
+//! one congestion window. On any other socket, unsent data only delays a live stream. On systems
+//! without the socket options, this has no effect.
 
 use super::congestion::Congestion;
 use super::notsent_lowat::{self, DEFAULT_LIMIT, NotSentLowat};
@@ -183,7 +184,7 @@ fn send_with_eor(_: &Socket, _: &[IoSlice<'_>]) -> io::Result<usize> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// The time that a tunnel's unsent data should last. Linux wakes the writer when half of it is left.
+/// The time that a tunnel's unsent data should last. Linux wakes the writer at half of it.
 const TUNNEL_QUEUE_TIME: Duration = Duration::from_millis(20);
 /// The same for any other socket. There can be thousands of those, so they wake less often.
 const QUEUE_TIME: Duration = Duration::from_millis(100);

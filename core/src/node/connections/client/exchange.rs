@@ -120,6 +120,13 @@ impl Exchange {
         self.request.call.as_deref().filter(|_| serial == self.serial)
     }
 
+    /// Passes the current call and its serial number to `inspect`, if there is a call.
+    pub(super) fn inspect_call(&self, inspect: &mut dyn FnMut(u64, &Call)) {
+        if let Some(call) = &self.request.call {
+            inspect(self.serial, call);
+        }
+    }
+
     /// Describes the data that the request holds, plus the `more` bytes that its connection holds
     /// for it.
     pub(super) fn describe_buffer(&self, client: &Client, more: usize) -> Buffer {

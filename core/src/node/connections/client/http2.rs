@@ -459,6 +459,10 @@ impl Connection for Http2Connection {
         self.streams.get(&stream_of(serial))?.call(serial)
     }
 
+    fn inspect_calls(&self, inspect: &mut dyn FnMut(u64, &Call)) {
+        self.streams.values().for_each(|exchange| exchange.inspect_call(inspect));
+    }
+
     fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
         self.streams.values_mut().filter_map(Exchange::call_mut).for_each(visit);
     }

@@ -12,6 +12,10 @@ macro_rules! delegate_to_exchange {
             self.exchange.call(serial)
         }
 
+        fn inspect_calls(&self, inspect: &mut dyn FnMut(u64, &Call)) {
+            self.exchange.inspect_call(inspect);
+        }
+
         fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
             self.exchange.call_mut().into_iter().for_each(visit);
         }

@@ -211,6 +211,10 @@ impl AgentConnection {
             self.streams.cap_deadlines(due);
             self.udp_streams.on_suspected(due);
             self.stage.handle_rpc_input(now, rpc::Input::Ping);
+            if self.streams.has_open() {
+                // Nobody has watched these calls if this was the endpoint's only tunnel.
+                self.detect_silence(now, |silence| silence.watch(now));
+            }
         }
     }
 

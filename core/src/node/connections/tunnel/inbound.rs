@@ -560,6 +560,10 @@ impl Connection for InboundLink {
         self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
+    fn inspect_calls(&self, inspect: &mut dyn FnMut(u64, &Call)) {
+        self.calls.iter().for_each(|(stream, call)| inspect(stream.0, call));
+    }
+
     fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
         self.calls.values_mut().for_each(|call| visit(call));
     }

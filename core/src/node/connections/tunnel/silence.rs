@@ -1,9 +1,9 @@
 //! Detects that the peer of a tunnel or link has gone silent, long before the heartbeat times out
 //! (`spec/routing.md`).
 //!
-//! Like gRPC's keepalive (proposal A8), the detector pings only a connection that is in use, and accepts
-//! any byte as a sign of life. Its verdict only steers calls. It closes nothing and refuses
-//! nothing, so a wrong verdict on a congested connection fails no call.
+//! Like gRPC's keepalive (proposal A8), the detector pings only a connection that is in use, and
+//! accepts any byte as a sign of life. Its verdict closes no connection, and only gives calls another
+//! route, so a wrong verdict on a congested connection fails no call.
 
 use crate::basics::pause::PauseDetector;
 use crate::basics::time::Instant;
@@ -51,7 +51,8 @@ pub(super) enum Step {
 }
 
 impl SilenceDetector {
-    /// Records a new call or a datagram of a UDP flow. `has_alternative` returns whether calls could take another route.
+    /// Records a new call or a datagram of a UDP flow. `has_alternative` returns whether calls could
+    /// take another route.
     #[inline]
     pub(super) fn on_call(
         &mut self,
@@ -92,6 +93,12 @@ impl SilenceDetector {
         }
         self.listen(now);
         Some(Step::ReportResponsive)
+    }
+
+    /// Tests the peer of a connection that is not being watched, because its calls have gained
+    /// another route.
+    pub(super) fn watch(&mut self, now: Instant) -> Option<Step> {
+        matches!(self.state, State::Unwatched { .. }).then(|| self.start_probe(now))
     }
 
     /// Tests the peer at once and with a short deadline, because another connection, which may lead

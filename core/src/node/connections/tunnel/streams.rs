@@ -116,6 +116,11 @@ impl Streams {
         self.waiting.iter_mut().for_each(|waiting| waiting.deadline = waiting.deadline.min(until));
     }
 
+    /// Returns whether any call is in flight.
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
     /// Returns whether any call is queued.
     pub(super) fn has_queued(&self) -> bool {
         !self.waiting.is_empty()

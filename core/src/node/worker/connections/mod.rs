@@ -5,7 +5,7 @@ mod entry;
 pub(super) use entry::{Entry, Kind, QuotaState};
 
 use super::io::Io;
-use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::id::{ConnId, ConnMap, WorkerId};
 use crate::basics::memory::Buffer;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -249,6 +249,15 @@ impl Connections {
     /// Returns a call that has arrived on one of the connections, if it is in flight.
     pub(super) fn call(&self, call: CallId) -> Option<&Call> {
         self.get(call.conn)?.connection().call(call.serial)
+    }
+
+    /// Passes each call that has arrived on one of the connections to `inspect`.
+    pub(super) fn inspect_calls(&self, worker: WorkerId, inspect: &mut dyn FnMut(CallId, &Call)) {
+        for (conn, entry) in self.entries.iter() {
+            entry.connection().inspect_calls(&mut |serial, call| {
+                inspect(CallId { worker, conn, serial }, call);
+            });
+        }
     }
 
     /// Returns the connection `conn` if it is an agent's.

@@ -30,6 +30,8 @@ pub(super) struct Lifecycle {
     awaits_agents: bool,
     /// Present once the node shuts down as a single server.
     single_drain: Option<SingleDrain>,
+    /// Whether the node had a serving peer when it closed its ports. It can become the last node later.
+    has_closed_ports_as_member: bool,
     config: Arc<NodeConfig>,
 }
 
@@ -117,6 +119,7 @@ impl Lifecycle {
             is_listening: true,
             awaits_agents: false,
             single_drain: None,
+            has_closed_ports_as_member: false,
             config,
         }
     }
@@ -342,11 +345,12 @@ impl Lifecycle {
     /// Returns whether UDP flows continue although the proxy port is closed. Their clients cannot
     /// move to another node. A single server closes all ports together, just before it exits.
     pub(super) const fn keeps_udp_ports(&self) -> bool {
-        matches!(self.phase, Phase::Draining | Phase::Drained) && !self.is_single()
+        matches!(self.phase, Phase::Draining | Phase::Drained) && self.has_closed_ports_as_member
     }
 
     /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
     fn drain(&mut self) -> Vec<Step> {
+        self.has_closed_ports_as_member = !self.is_single();
         self.phase = Phase::Draining;
         vec![
             Step::CloseListeners(&[Port::Proxy, Port::Upstream]),

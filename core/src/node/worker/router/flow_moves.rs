@@ -8,6 +8,7 @@ use super::udp_sessions::next_tunnel;
 use super::usability::Signals;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
+use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::udp::SessionSearch;
 use crate::routing::{FailedAttempt, Failure, HEADER, RouteKey, Target, Upstream};
@@ -30,7 +31,8 @@ struct Flow {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     Idle,
-    Asking,
+    /// A tunnel was asked, and the next one waits for the answer until this time.
+    Asking(Instant),
     /// Another tunnel leads to the session, and the agent has taken the session from the flow.
     Found,
 }
@@ -69,18 +71,23 @@ impl FlowMoves {
         upstreams: &[Upstream],
         signals: &Signals<'_>,
     ) -> Option<(Target, PendingCall)> {
-        let flow = self.flows.get_mut(&conn).filter(|flow| flow.stage == Stage::Idle)?;
+        let flow = self.flows.get_mut(&conn)?;
+        match flow.stage {
+            Stage::Asking(until) if signals.now < until => return None,
+            Stage::Found => return None,
+            Stage::Idle | Stage::Asking(_) => {}
+        }
         let (target, search) = next_tunnel(&flow.asked, upstreams, signals)?;
         flow.asked.push(FailedAttempt { place: target, failure: Failure::Lost });
-        flow.stage = Stage::Asking;
+        flow.stage = Stage::Asking(signals.now + ANSWER_TIMEOUT);
         let mut request = (*flow.request).clone();
         search.write_header(&mut request.head.fields);
         Some((target, request))
     }
 
-    /// Records whether the tunnel that was asked last leads to the session.
+    /// Records whether a tunnel that was asked leads to the session.
     pub(super) fn on_answer(&mut self, conn: ConnId, has_session: bool) {
-        if let Some(flow) = self.flows.get_mut(&conn).filter(|flow| flow.stage == Stage::Asking) {
+        if let Some(flow) = self.flows.get_mut(&conn).filter(|flow| flow.stage != Stage::Found) {
             flow.stage = if has_session { Stage::Found } else { Stage::Idle };
         }
     }
@@ -90,3 +97,6 @@ impl FlowMoves {
         self.flows.iter().filter(|(_, flow)| flow.stage == Stage::Found).map(|(conn, _)| *conn)
     }
 }
+
+/// How long a tunnel that may be dead too can delay the search.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

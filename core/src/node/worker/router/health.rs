@@ -278,23 +278,6 @@ impl Health {
         }
     }
 
-    /// Iterates over the call, the endpoint and the target of the HTTP requests that await a
-    /// response and that another upstream could serve.
-    pub(super) fn unanswered_requests(&self) -> impl Iterator<Item = (CallId, &RouteKey, Target)> {
-        let is_movable = |attempt: &WatchedAttempt| {
-            attempt.stage == Stage::Requested
-                && attempt.endpoint.protocol == Protocol::Http
-                && !attempt.sticky
-        };
-        self.attempts.iter().filter(move |(_, attempt)| is_movable(attempt)).map(
-            |(call, attempt)| {
-                let target =
-                    attempt.shortcut.map_or(attempt.upstream.0.place, |(target, _)| target);
-                (*call, &attempt.endpoint, target)
-            },
-        )
-    }
-
     /// Counts the connections that have stayed open for [`STABLE_AFTER`] as successes. This needs
     /// no timer, because the results matter only to later calls.
     fn record_stable_connections(&mut self, now: Instant) {

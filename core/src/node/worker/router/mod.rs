@@ -19,7 +19,7 @@ mod tests;
 mod udp_sessions;
 mod usability;
 
-pub(super) use rescue::{Delivery, RescueStep};
+pub(super) use rescue::{Delivery, RescueStep, Surroundings};
 
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::limits::Limits;

@@ -4,6 +4,8 @@
 //! which such a target would delay until a timeout. The worker therefore first sends `OPTIONS /`,
 //! which has no side effects (RFC 9110, section 9.2.1). Any response allows the probe, and only the
 //! probe can end the ejection.
+//!
+//! A session ping asks a tunnel for the session of a UDP flow whose route is silent.
 
 use super::OwnEvent;
 use crate::basics::reason::Reason;
@@ -17,7 +19,7 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 use http::{Method, StatusCode};
 
-/// A worker's pings in flight, of which each ejected target and each UDP flow has at most one.
+/// A worker's pings in flight, of which each ejected target has at most one, and each UDP flow a few.
 #[derive(Default, Debug)]
 pub(super) struct Pings {
     /// The pings by serial number, which is also the order of their deadlines.

@@ -2,7 +2,8 @@
 //!
 //! While any target is silent, the router sweeps the requests without a response and the UDP flows.
 //! A request gets a [second attempt](super::second_attempts), and a flow
-//! [moves](super::flow_moves). Without a silent target, nothing here runs.
+//! [moves](super::flow_moves). Without a silent target, a sweep only forgets the second attempts
+//! of calls that have ended.
 
 use super::pings::Purpose;
 use super::second_attempts::{Leftover, Outcome, SecondAttempts};
@@ -21,9 +22,27 @@ use crate::routing::{FailedAttempt, Failure, Protocol, RouteKey, Target, Upstrea
 /// The calls whose target was silent in the last sweep.
 #[derive(Debug)]
 pub(super) struct Suspects {
-    /// When a sweep first found each call's target silent.
-    silent_since: BTreeMap<CallId, Instant>,
+    calls: BTreeMap<CallId, Suspect>,
     next_sweep: Instant,
+}
+
+/// A call as it was when a sweep first found its target silent.
+#[derive(Clone, Copy, Debug)]
+struct Suspect {
+    since: Instant,
+    request_bytes: u64,
+}
+
+/// What a sweep reads from the worker's other parts.
+pub(in crate::node::worker) trait Surroundings {
+    /// Returns a call that has arrived at this worker.
+    fn call(&self, id: CallId) -> Option<&Call>;
+
+    /// Passes each of those calls to `inspect`.
+    fn inspect_calls(&self, inspect: &mut dyn FnMut(CallId, &Call));
+
+    /// Returns the round-trip time that the link to a node has measured.
+    fn link_rtt(&self, node: InstanceId) -> Option<Duration>;
 }
 
 /// What the worker must do after a sweep.
@@ -51,27 +70,24 @@ pub(in crate::node::worker) enum Delivery {
 
 impl Suspects {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { silent_since: BTreeMap::new(), next_sweep: now }
+        Self { calls: BTreeMap::new(), next_sweep: now }
     }
 }
 
 impl Router {
     /// Returns when [`Self::sweep`] is due.
     pub(super) fn sweep_deadline(&self) -> Option<Instant> {
-        let is_needed = self.nodes.is_any_silent()
-            || self.routes.has_silent_tunnels()
-            || !self.suspects.silent_since.is_empty()
+        let is_needed = self.is_any_target_silent()
+            || !self.suspects.calls.is_empty()
             || !self.second_attempts.is_empty();
         is_needed.then_some(self.suspects.next_sweep)
     }
 
-    /// Looks for calls that need another route, if that is due. `find_call` returns a call of this
-    /// worker, and `link_rtt` the round-trip time that the link to a node has measured.
-    pub(in crate::node::worker) fn sweep<'a>(
+    /// Looks for calls that need another route, if that is due.
+    pub(in crate::node::worker) fn sweep(
         &mut self,
         now: Instant,
-        find_call: impl Fn(CallId) -> Option<&'a Call>,
-        link_rtt: impl Fn(InstanceId) -> Option<Duration>,
+        worker: &impl Surroundings,
         rng: &mut Rng,
     ) -> Vec<RescueStep> {
         let mut steps = Vec::new();
@@ -80,24 +96,27 @@ impl Router {
         }
         self.suspects.next_sweep = now + SWEEP_INTERVAL;
         for id in self.second_attempts.calls().collect::<Vec<_>>() {
-            if !find_call(id).is_some_and(Call::is_in_flight) {
+            if !worker.call(id).is_some_and(Call::is_in_flight) {
                 steps.extend(self.finish_race(now, id).map(RescueStep::Send));
             }
         }
-        let previous = core::mem::take(&mut self.suspects.silent_since);
-        for (id, endpoint) in self.calls_at_silent_targets() {
-            let since = previous.get(&id).copied().unwrap_or(now);
-            self.suspects.silent_since.insert(id, since);
-            if since == now {
+        let previous = core::mem::take(&mut self.suspects.calls);
+        for (id, endpoint, target) in self.calls_at_silent_targets(worker) {
+            let Some(call) = worker.call(id) else { continue };
+            let suspect = previous.get(&id).copied().unwrap_or_else(|| {
                 self.flow_moves.restart_search(id.conn);
-            }
-            if now < since + CONFIRMATION_DELAY {
+                Suspect { since: now, request_bytes: call.record.bytes_in }
+            });
+            self.suspects.calls.insert(id, suspect);
+            if now < suspect.since + CONFIRMATION_DELAY {
                 continue;
             }
-            if endpoint.protocol == Protocol::Udp {
+            if endpoint.protocol != Protocol::Udp {
+                let request = self.repeat(now, id, target, endpoint, worker, rng);
+                steps.extend(request.map(RescueStep::Repeat));
+            } else if call.is_sending_beyond(suspect.request_bytes) {
+                // Only the client's next datagram completes a move, so a quiet flow stays.
                 steps.extend(self.ask_for_session(now, id, &endpoint).map(RescueStep::Send));
-            } else if let Some(call) = find_call(id) {
-                steps.extend(self.repeat(now, id, call, &link_rtt, rng).map(RescueStep::Repeat));
             }
         }
         for conn in self.flow_moves.found() {
@@ -134,6 +153,11 @@ impl Router {
         }
     }
 
+    /// Returns whether `target` has the first attempt of a call that has moved to its second.
+    pub(in crate::node::worker) fn has_left(&self, call: CallId, target: Target) -> bool {
+        self.second_attempts.moved_to(call).is_some_and(|second| second != target)
+    }
+
     /// Handles a stream event that a caller sends to `target`. Returns the ID of the attempt that
     /// gets the event, and the reset for a second attempt that the event makes unnecessary.
     #[cold]
@@ -148,7 +172,7 @@ impl Router {
         if is_retry || matches!(event, StreamEvent::Reset(_)) && self.second_attempts.is_open(call)
         {
             (call, self.finish_race(now, call))
-        } else if self.second_attempts.has_moved_to(call, target) {
+        } else if self.second_attempts.moved_to(call) == Some(target) {
             (SecondAttempts::second_id(call), None)
         } else {
             (call, None)
@@ -178,32 +202,51 @@ impl Router {
         Some(OwnEvent { target, call: second, event: StreamEvent::Reset(reset) })
     }
 
-    /// Returns the requests without a response and the UDP flows whose target is silent.
-    fn calls_at_silent_targets(&self) -> Vec<(CallId, RouteKey)> {
-        let requests = self.health.unanswered_requests();
-        let first_attempts = requests.filter(|(call, ..)| !SecondAttempts::is_second(*call));
-        first_attempts
-            .chain(self.flow_moves.routes())
-            .filter(|(_, endpoint, target)| {
-                matches!(target, Target::Node(node) if self.nodes.is_silent(*node))
-                    || self.routes.availability(endpoint).is_silent(*target)
-            })
-            .map(|(call, endpoint, _)| (call, endpoint.clone()))
-            .collect()
+    fn is_any_target_silent(&self) -> bool {
+        self.nodes.is_any_silent() || self.routes.has_silent_tunnels()
     }
 
-    /// Starts the second attempt of a request, if the request is safe to repeat and a responsive
-    /// upstream exists.
+    /// Returns the repeatable requests and the UDP flows whose target is silent.
+    fn calls_at_silent_targets(
+        &self,
+        worker: &impl Surroundings,
+    ) -> Vec<(CallId, RouteKey, Target)> {
+        let mut calls = Vec::new();
+        if !self.is_any_target_silent() || self.loads.total() == 0 {
+            return calls;
+        }
+        let mut add_if_silent = |id, endpoint: &RouteKey, target| {
+            if matches!(target, Target::Node(node) if self.nodes.is_silent(node))
+                || self.routes.availability(endpoint).is_silent(target)
+            {
+                calls.push((id, endpoint.clone(), target));
+            }
+        };
+        worker.inspect_calls(&mut |id, call| {
+            if let Some((target, endpoint)) = call.repeatable_route() {
+                add_if_silent(id, endpoint, target);
+            }
+        });
+        for (id, endpoint, target) in self.flow_moves.routes() {
+            add_if_silent(id, endpoint, target);
+        }
+        calls
+    }
+
+    /// Starts the second attempt of a request that waits at `first`, if a responsive upstream exists.
     fn repeat(
         &mut self,
         now: Instant,
         id: CallId,
-        call: &Call,
-        link_rtt: impl Fn(InstanceId) -> Option<Duration>,
+        first: Target,
+        endpoint: RouteKey,
+        worker: &impl Surroundings,
         rng: &mut Rng,
     ) -> Option<OwnEvent> {
-        let (first, endpoint, head) = call.repeatable_request(now)?;
+        let call = worker.call(id)?;
         let refused_at = [call.refusing_targets(), self.second_attempts.admit(id)?].concat();
+        let head = call.head_to_repeat(now)?;
+        let link_rtt = |node| worker.link_rtt(node);
         let is_forwarded = call.is_forwarded();
         let attempt = Attempt { is_forwarded, refused_at, ..Attempt::default() };
         let second = SecondAttempts::second_id(id);

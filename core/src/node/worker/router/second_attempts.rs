@@ -132,11 +132,9 @@ impl SecondAttempts {
         }
     }
 
-    /// Returns whether `call` has moved to a second attempt at `target`.
-    pub(super) fn has_moved_to(&self, call: CallId, target: Target) -> bool {
-        self.calls
-            .get(&call)
-            .is_some_and(|race| matches!(race.stage, Stage::Moved(to) if to == target))
+    /// Returns the target of the second attempt, if `call` has moved to that attempt.
+    pub(super) fn moved_to(&self, call: CallId) -> Option<Target> {
+        if let Stage::Moved(target) = self.calls.get(&call)?.stage { Some(target) } else { None }
     }
 
     /// Returns whether both attempts of `call` await a response.
