@@ -32,12 +32,15 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
             continue;
         };
         let versions = run.administration.in_force(record.visit.node, record.began, visit.ended);
-        let is_admitted = versions
-            .iter()
-            .all(|version| version.policy.decide(Some(site), &record.visit).is_admitted())
-            && !versions.windows(2).any(|pair| {
-                pair[1].policy.requires_more_than(&pair[0].policy, site, &record.visit)
-            });
+        let is_admitted = versions.iter().enumerate().all(|(index, version)| {
+            let policy = &version.policy;
+            let withdraws = |earlier: &PolicyVersion| {
+                policy.requires_more_than(&earlier.policy, site, &record.visit)
+                    || policy.withdraws_declaration(&earlier.policy, site, &record.visit)
+            };
+            policy.decide(Some(site), &record.visit).is_admitted()
+                && !versions[..index].iter().any(withdraws)
+        });
         let has_failed = !(record.is_complete || !is_admitted && is_refused(record));
         let excuse = excuse(run, &visit, site, is_admitted, has_failed);
         run.verdicts.count_visit(has_failed, excuse, run.is_before_heal(record.began));

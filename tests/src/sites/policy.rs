@@ -194,6 +194,14 @@ impl Policy {
             || new.agent_password.is_some() && old.agent_password.is_none()
     }
 
+    /// Returns whether the policy withdraws the agent's declaration by which an `earlier` one has
+    /// admitted a visit. A rule that was added since then has never checked that visit.
+    pub fn withdraws_declaration(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
+        earlier.credentials(site, visit).declaration
+            && self.credentials(site, visit).agent_password.is_none()
+            && !site.is_declared()
+    }
+
     fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
         let rules = self.server_rules(site);
         let skips_patterns = self.is_level_three && !site.is_http();
