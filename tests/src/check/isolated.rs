@@ -44,32 +44,10 @@ fn check_members(
 /// Checks that a node received no malformed packets and none from another cluster, unless a fault
 /// injects such packets.
 fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Finding> {
-    let noisy = |fault: &Fault| match fault {
-        Fault::Intruder { how, .. } => *how != Intrusion::Replay,
-        Fault::Recycled { .. } => true,
-        Fault::Weather { link, .. } => link.corrupt.millionths() > 0,
-        Fault::Crash { .. }
-        | Fault::PowerLoss { .. }
-        | Fault::Stop { .. }
-        | Fault::Pause { .. }
-        | Fault::Slow { .. }
-        | Fault::Overload { .. }
-        | Fault::Sick { .. }
-        | Fault::Drift { .. }
-        | Fault::Disk { .. }
-        | Fault::ClockBack { .. }
-        | Fault::WrongDate { .. }
-        | Fault::Renewal { .. }
-        | Fault::Revoke { .. }
-        | Fault::Namesake { .. }
-        | Fault::Turnover { .. }
-        | Fault::Churn { .. }
-        | Fault::Cut { .. }
-        | Fault::Reset { .. }
-        | Fault::Stall { .. }
-        | Fault::Refuse { .. }
-        | Fault::Blackhole { .. }
-        | Fault::Names { .. } => false,
+    let noisy = |fault: &Fault| {
+        matches!(fault, Fault::Intruder { how, .. } if *how != Intrusion::Replay)
+            || matches!(fault, Fault::Recycled { .. })
+            || matches!(fault, Fault::Weather { link, .. } if link.corrupt.millionths() > 0)
     };
     let Counts { strange, malformed, .. } = one.gossip.counts();
     let noise = run.case.link.corrupt.millionths() > 0 || run.case.faults.iter().any(noisy);
