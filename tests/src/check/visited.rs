@@ -1,6 +1,6 @@
 //! Invariant 35: a site serves everybody whom its rules admit, while other things change.
 
-use super::disruptions::earlier;
+use super::disruptions::{TRANSIT, earlier};
 use super::path::Failure;
 use super::protection::empty_node_excuse;
 use super::visits::{self, FinishedVisit};
@@ -119,8 +119,23 @@ fn excuse(
     fault
         .or_else(|| visit.outdated_tunnel(run, site).filter(|_| is_admitted))
         .or(Excuse::AccessChanged.when(has_changed))
-        .or(Excuse::Starting.when(is_registering))
+        .or(Excuse::Starting.when(is_registering || may_be_blocked(run, visit, site)))
         .or_else(|| path.single_server_exit(run).filter(|_| record.visit.kind.is_session()))
+}
+
+/// Returns whether a node may refuse a visit because it cannot tell a new tunnel's route from that
+/// of a tenant that has just been deleted.
+fn may_be_blocked(run: &Run, visit: &FinishedVisit<'_>, site: Site) -> bool {
+    let blocks = |deletion: &PolicyVersion| {
+        let spread = deletion.enforced.unwrap_or(visit.ended);
+        let spreading = deletion.requested..spread + TRANSIT;
+        deletion.requested <= visit.ended
+            && visit.record.began <= spread + BLOCKING_MAX
+            && run.tunnels.of(site.endpoint()).any(|tunnel| spreading.contains(&tunnel.opened))
+    };
+    visit.arrivals.is_empty()
+        && matches!(visit.record.status, Some(502) | None)
+        && run.administration.owner_deletions(site.endpoint()).any(blocks)
 }
 
 fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
@@ -139,3 +154,5 @@ fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
 
 /// The time in which an agent that was refused registers again: its longest backoff and a dial.
 const REGISTRATION: Duration = Duration::from_secs(20);
+/// How long a node may block the endpoints of a deleted tenant (`spec/credentials.md`).
+const BLOCKING_MAX: Duration = Duration::from_secs(10);

@@ -98,8 +98,15 @@ impl Administration {
     /// Returns whether a tenant that owned an endpoint has been deleted, and with it the endpoint's
     /// statistics and history.
     pub fn has_deleted_owner(&self, endpoint: &str) -> bool {
-        let has_owner = |version: &PolicyVersion| version.policy.has_owner(endpoint);
-        self.versions.windows(2).any(|pair| has_owner(&pair[0]) && !has_owner(&pair[1]))
+        self.owner_deletions(endpoint).next().is_some()
+    }
+
+    /// Iterates over the versions that have deleted a tenant that owned an endpoint.
+    pub fn owner_deletions(&self, endpoint: &str) -> impl Iterator<Item = &PolicyVersion> {
+        let pairs = self.versions.iter().zip(self.versions.iter().skip(1));
+        pairs
+            .filter(|(old, new)| old.policy.has_owner(endpoint) && !new.policy.has_owner(endpoint))
+            .map(|(_, new)| new)
     }
 
     fn mark_enforced(&mut self, at: Instant) {
