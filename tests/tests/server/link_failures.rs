@@ -500,8 +500,8 @@ fn client_gets_503_draining_when_the_only_serving_node_drains() {
     c.ask(0, 0, POST);
     c.called(agent);
     c.nodes[1].drain();
-    // The node waits this long for its agent to move.
-    c.pass(Duration::from_secs(12));
+    // The node waits for its agent to move until 90% of the grace period has passed.
+    (0..54).for_each(|_| c.pass(Duration::from_secs(1)));
     let client = c.ask(0, 0, GET);
     c.await_reconnect();
     let text = c.text(client);

@@ -517,7 +517,8 @@ fn draining_node_waits_for_its_spliced_shortcuts() {
     let shortcut = shortcut(&mut c, 1);
     let client = c.ask(0, 0, POST);
     c.nodes[1].drain();
-    c.pass(Duration::from_secs(25));
+    // The node waits for its agent to move until 90% of the grace period has passed.
+    (0..54).for_each(|_| c.pass(Duration::from_secs(1)));
     let late = c.ask(2, 0, POST);
     c.await_reconnect();
     assert_eq!(status(&mut c, late), 503, "the draining node accepts no new links");

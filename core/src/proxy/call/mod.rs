@@ -247,7 +247,7 @@ impl Call {
         out: &mut VecDeque<Action>,
     ) -> bool {
         if let Ok(RoutingResult { replaces: Some(first), .. }) = found
-            && !self.give_up_attempt(first, out)
+            && !self.give_up_attempt(now, first, out)
         {
             return false;
         }

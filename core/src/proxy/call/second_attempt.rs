@@ -50,11 +50,17 @@ impl Call {
     /// Cancels the attempt at `first` in favor of the second attempt, which uses up the call's retry.
     /// Returns `false` if the call no longer waits for a response from `first`.
     #[cold]
-    pub(super) fn give_up_attempt(&mut self, first: Target, out: &mut VecDeque<Action>) -> bool {
+    pub(super) fn give_up_attempt(
+        &mut self,
+        now: Instant,
+        first: Target,
+        out: &mut VecDeque<Action>,
+    ) -> bool {
         if self.stage != Stage::InFlight(first) || self.response_progress != ResponseProgress::None
         {
             return false;
         }
+        self.stats.record_attempt_reset(now, Reason::HeartbeatTimeout);
         self.cancel(Reason::Canceled, out);
         self.may_have_reached_service = true;
         self.retried_after_loss = true;

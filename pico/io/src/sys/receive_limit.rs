@@ -2,7 +2,7 @@
 //!
 //! Linux grows a receive buffer to megabytes, even if the application reads slowly. The sender of a
 //! live stream then sees no backpressure, and its data waits in that buffer for many seconds. Like
-//! CoDel (RFC 8289), this module acts only on a standing queue, so that a transfer that the network
+//! RFC 8289, this module acts only on a standing queue, so that a transfer that the network
 //! limits keeps the kernel's auto-tuning. It needs Linux 5.15, and has no effect elsewhere.
 
 use pico_core::Instant;
@@ -165,7 +165,8 @@ const SIZE_MIN: u32 = 64 * 1024;
 const SIZE_MAX: u32 = 1024 * 1024;
 
 /// The sockets are real and on loopback, while the time and the throughput are simulated.
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use std::io::{Read as _, Write as _};
