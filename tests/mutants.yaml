@@ -2793,3 +2793,8 @@
   find: "&& !self.router.has_left(call, target)"
   replace: ""
   killed-by: { tests: [server::bandwidth] }
+- name: single-server-does-not-wait-for-its-agent
+  file: core/src/node/control_plane/routing/pending_calls.rs
+  find: "left_at.is_some_and(|at| now < *at + RECONNECT_WINDOW)\n            || call.tried"
+  replace: "left_at.is_some_and(|_| false)\n            || call.tried"
+  killed-by: { tests: [simulator::restarts::single_server] }
