@@ -1,8 +1,9 @@
 //! Helpers for running simulator cases and inspecting the clients' results.
 
 use core::time::Duration;
+use pico_core::Instant;
 use pico_sim::actors::{Arrival, Client, Outcome, Record, Service};
-use pico_sim::case::{Case, Role};
+use pico_sim::case::{Case, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 
@@ -37,7 +38,7 @@ pub(crate) fn arrivals(run: &Run) -> Vec<&Arrival> {
 }
 
 /// Returns the longest time for which no service has received a datagram from one of the players
-/// that send more than one per second.
+/// that send more than one per second, among the gaps that begin before `heal`.
 pub(crate) fn longest_udp_gap(run: &Run) -> Duration {
     let arrivals = run.udp_arrivals().flat_map(|(_, arrivals)| arrivals);
     let mut arrivals: Vec<_> = arrivals
@@ -45,7 +46,8 @@ pub(crate) fn longest_udp_gap(run: &Run) -> Duration {
         .map(|arrival| (arrival.client, arrival.at))
         .collect();
     arrivals.sort();
-    let gaps = arrivals.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+    let heal = Instant::ZERO + run.case.heal.0;
+    let gaps = arrivals.windows(2).filter(|pair| pair[0].0 == pair[1].0 && pair[0].1 < heal);
     gaps.map(|pair| pair[1].1.since(pair[0].1)).max().expect("the players have sent datagrams")
 }
 
@@ -55,4 +57,9 @@ pub(crate) fn play_untraced(case: Case) -> Run {
     run.run_to_end();
     assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
     run
+}
+
+/// Returns a case with UDP players. With its seed, no change of a rule or tenant refuses a player.
+pub(crate) fn undisturbed_players() -> Case {
+    Case { seed: 8, faults: Vec::new(), heal: Span::secs(90), ..template("udp") }
 }

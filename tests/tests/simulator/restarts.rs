@@ -1,7 +1,9 @@
 //! Comparisons of two runs: a graceful stop is no worse than a crash, and one server is no worse than
 //! a cluster.
 
-use crate::simulator::kit::{complete, longest_udp_gap, play_untraced, records, template};
+use crate::simulator::kit::{
+    complete, longest_udp_gap, play_untraced, records, template, undisturbed_players,
+};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_sim::case::{Case, Fault, Kind, Role, Span, TcpWay};
@@ -100,14 +102,16 @@ fn nodes_that_stop_together_refuse_their_clients_no_longer_than_after_a_crash() 
 
 #[test]
 fn draining_node_refuses_udp_clients_no_longer_than_after_a_crash() {
-    // The visitors' idle connections keep the node draining for its whole grace period.
-    let mut case = Case { faults: Vec::new(), heal: Span::secs(100), ..template("udp") };
-    case.load.requests = 60;
-    case.load.every = Span::secs(4);
-    case.load.kinds = [Kind::Upgrade, Kind::ServiceHangs].into();
+    // Requests that hang keep the node draining long after it has closed its proxy port.
+    let mut case = undisturbed_players();
+    case.shape.lanes = 64;
+    case.load.requests = 150;
+    case.load.every = Span::secs(1);
+    case.load.greedy_endpoints = 1;
     for nodes in [3, 1] {
         case.shape.nodes = nodes;
         let [crash, stop] = after_crash_and_stop(&case, "node-0", longest_udp_gap);
+        println!("{nodes} nodes: {stop:?} after a stop, {crash:?} after a crash");
         assert!(stop <= crash + TOLERANCE, "{nodes} nodes: {stop:?} instead of {crash:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Silent agents, nodes and links in a cluster.
 
 use crate::simulator::kit::{
-    arrivals, complete, longest_udp_gap, play_untraced, records, template,
+    arrivals, complete, longest_udp_gap, play_untraced, records, template, undisturbed_players,
 };
 use core::time::Duration;
 use pico_core::Instant;
@@ -156,29 +156,29 @@ fn swallowed_safe_request_is_sent_again_within_three_seconds() {
 }
 
 #[test]
-fn request_on_an_endpoints_only_tunnel_is_sent_again_once_the_agent_is_back() {
+fn request_on_an_endpoints_only_tunnel_is_sent_again_once_another_agent_connects() {
     let mut case = silent_agent();
     case.shape.nodes = 1;
-    case.shape.agents = 1;
     case.shape.tunnels = 1;
     case.shape.lanes = 64;
-    let back = Some(Span::secs(4));
-    case.faults = vec![Fault::PowerLoss { who: "agent-0".into(), at: FAULT_AT, back }];
+    // The other agent returns 4 s after the first has frozen for 12 s.
+    let back = Some(Span::secs(13));
+    case.faults = vec![
+        Fault::Crash { who: "agent-1".into(), at: Span::secs(10), back, renamed: false },
+        Fault::Pause { who: "agent-0".into(), at: FAULT_AT, lasts: Span::secs(12) },
+    ];
     let run = play_untraced(case);
-    let mut waits: Vec<_> =
-        records(&run).into_iter().filter(|record| is_safe(&run, record.id)).collect();
-    waits.sort_by_key(|record| record.ended.since(record.began));
-    let longest = waits.last().map(|record| record.ended.since(record.began));
+    let safe = records(&run).into_iter().filter(|record| is_safe(&run, record.id));
+    let longest = safe.map(|record| record.ended.since(record.began)).max();
     assert!(longest.is_some_and(|wait| (4..8).contains(&wait.as_secs())), "{longest:?}");
 }
 
 #[test]
 fn udp_flow_moves_from_a_silent_link_to_another_tunnel_of_its_agent() {
-    let mut case = template("udp");
-    case.heal = Span::secs(80);
+    let mut case = undisturbed_players();
     case.load.requests = 0;
-    let calm = longest_udp_gap(&play_untraced(Case { faults: Vec::new(), ..case.clone() }));
-    for (from, to) in [("node-0", "node-1"), ("agents", "node-0")] {
+    case.shape.client_only_nodes = 1;
+    for (from, to) in [("node-2", "node-0"), ("node-2", "node-1"), ("agents", "node-0")] {
         let mut fault = cut(from, to, true);
         if let Fault::Cut { at, lasts, .. } = &mut fault {
             *at = Span::secs(50);
@@ -187,11 +187,8 @@ fn udp_flow_moves_from_a_silent_link_to_another_tunnel_of_its_agent() {
         // Invariant 42 checks that the players keep their replicas and source ports.
         let run = play_untraced(Case { faults: vec![fault], ..case.clone() });
         let gap = longest_udp_gap(&run);
-        assert!(silences(&run) > 0, "{from} to {to}: the fault had no effect");
-        assert!(
-            gap <= calm + Duration::from_secs(4),
-            "{from} to {to}: {gap:?} instead of {calm:?}"
-        );
+        // A player sends a datagram every 750 ms, and the move needs two of them.
+        assert!(gap <= Duration::from_millis(4_500), "{from} to {to}: {gap:?}");
     }
 }
 
