@@ -68,6 +68,10 @@ def watch(read: Callable[[int], bytes]) -> float:
 class Service(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
+    def handle(self) -> None:
+        with contextlib.suppress(ConnectionError):
+            super().handle()
+
     def do_GET(self) -> None:
         if self.path == "/camera":
             self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")

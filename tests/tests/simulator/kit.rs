@@ -59,7 +59,7 @@ pub(crate) fn play_untraced(case: Case) -> Run {
     run
 }
 
-/// Returns a case with UDP players. With its seed, no change of a rule or tenant refuses a player.
+/// Returns a case with UDP players. With its seed and no fault, no change of a rule interrupts one.
 pub(crate) fn undisturbed_players() -> Case {
     Case { seed: 8, faults: Vec::new(), heal: Span::secs(90), ..template("udp") }
 }
