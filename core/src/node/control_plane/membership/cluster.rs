@@ -298,6 +298,12 @@ impl Cluster {
                 }
                 gossip::Action::Member { member, before } => {
                     let was_live = before.is_some_and(State::is_live);
+                    // An isolated node need not have a watermark of the nodes that it has missed.
+                    let was_isolated = self.is_missing_peers()
+                        && self.expects_peers_from.is_some_and(|from| from <= now);
+                    if was_isolated && member.state.is_live() {
+                        self.on_reunion(now);
+                    }
                     self.on_member_changed(&member, was_live);
                     if member.state == State::Left
                         && matches!(before, Some(State::Alive | State::Suspect))

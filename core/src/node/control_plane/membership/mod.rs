@@ -262,12 +262,17 @@ impl Membership {
             .iter()
             .filter(|(node, _)| cluster.is_some_and(|cluster| cluster.rejects_handshakes(**node)));
         let join_failures = cluster.map(|cluster| cluster.join_failures(now, records));
+        let roster = self.roster(now, records);
+        // A node that is missing again may not have had time to advertise its records.
+        let reunion = cluster.and_then(|cluster| cluster.last_reunion(now));
+        let is_interrupted =
+            !roster.missing.is_empty() && reunion.is_some_and(|at| now.since(at) < CATCH_UP_MAX);
         ClusterView {
             now,
             node_name: &self.node_name,
             gossip: self.gossip(),
             peers,
-            roster: self.roster(now, records),
+            roster,
             responsive_nodes: peers
                 .keys()
                 .copied()
@@ -275,7 +280,7 @@ impl Membership {
                 .collect(),
             rejecting_nodes: rejecting.map(|(_, peer)| peer.id.clone()).collect(),
             join_failures: join_failures.unwrap_or_default(),
-            is_catching_up: self.is_catching_up(now, records),
+            is_catching_up: is_interrupted || self.is_catching_up(now, records),
             missing_rules_warning,
         }
     }
