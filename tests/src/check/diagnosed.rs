@@ -81,6 +81,7 @@ fn check_list(
         }
         has_failures = true;
         let excuse = failed.iter().find_map(|request| blind_spot(run, list, request, window));
+        let excuse = excuse.or(Excuse::Converging.when(has_just_gone(run, endpoint, window.end)));
         if run.verdicts.is_violation(!list.names(endpoint), excuse) {
             let share = format!("{} of {}", failed.len(), own.len());
             return Err(format!("lacks {endpoint}, although {share} requests failed in 30 s"));
@@ -149,6 +150,14 @@ fn blind_spot(
         .when(!entry.ran_within(ended, ended) || entry.stop_requested.is_some_and(|at| at <= ended))
         .or(Excuse::Starting.when(!was_online(entry) || !was_online(list.node)))
         .or(Excuse::Network.when(list.lacks(entry) || !path.has_sound_entry(run)))
+}
+
+/// Returns whether an endpoint's last tunnel has closed shortly before `at`. That begins a new fault,
+/// whose first requests are still being held.
+fn has_just_gone(run: &Run, endpoint: &str, at: Instant) -> bool {
+    let tunnels = run.tunnels.of(endpoint).filter(|tunnel| tunnel.opened <= at);
+    let last = tunnels.map(|tunnel| run.closed_at(tunnel)).max();
+    last.is_some_and(|closed| closed <= at && at < closed + DIAGNOSIS / 6)
 }
 
 fn overlaps(request: &FinishedRequest<'_>, period: &Range<Instant>) -> bool {
