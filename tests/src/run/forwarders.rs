@@ -61,7 +61,8 @@ impl Run {
         self.world.listen(to, Port::Proxy, vec![machine]);
         self.forwarders.insert(id, Forwarding { machine, budget, reports: Vec::new() });
         // To a client, the forwarder's port behaves like a fixed port.
-        let (way, transport) = (TcpWay::FixedPort, Transport::Plain);
+        let way = TcpWay::FixedPort;
+        let transport = Transport::Plain;
         Opening { id, way, to, transport, bytes: Vec::new(), host: String::new() }
     }
 

@@ -27,7 +27,7 @@ fn after_crash_and_stop<T>(case: &Case, who: &str, measure: fn(&Run) -> T) -> [T
     })
 }
 
-/// Returns the longest time between the starts of two requests that services have answered.
+/// Returns the longest period in which no successful request started.
 fn longest_http_gap(run: &Run) -> Duration {
     let served = records(run).into_iter().filter(|record| record.id < run.case.load.requests);
     longest_gap(served.filter(|record| complete(record)).map(|record| record.began).collect())

@@ -41,7 +41,7 @@ impl Http2 {
         [frame(SETTINGS, 0, 0, &setting), frame(WINDOW_UPDATE, 0, 0, &window)].concat()
     }
 
-    /// Returns all that a client sends before its body.
+    /// Returns a client's connection preface, settings and request headers.
     pub(super) fn request(fields: &[(&str, &str)], is_complete: bool) -> Vec<u8> {
         [PREFACE, &Self::settings(), &headers(fields, is_complete)].concat()
     }
@@ -65,7 +65,8 @@ impl Http2 {
                 (HEADERS, _) => outbox.put(&self.response.take().unwrap_or_default()),
                 (SETTINGS, false) => {
                     while payload.has_remaining() {
-                        let (name, value) = (payload.get_u16(), payload.get_u32());
+                        let name = payload.get_u16();
+                        let value = payload.get_u32();
                         if name == INITIAL_WINDOW_SIZE {
                             self.stream_credit[0] = value as usize;
                         }

@@ -54,7 +54,7 @@ pub(super) enum Outcome {
 #[derive(Debug)]
 pub(super) struct Leftover {
     pub(super) target: Target,
-    /// The load that the attempt still counts as, unless the call has taken the attempt over.
+    /// The load to release at the target, or `None` if the call has moved there and releases it.
     pub(super) load_tag: Option<LoadTag>,
 }
 
