@@ -1289,6 +1289,11 @@
   find: self.avoided.push_back((now + AVOID_DURATION, target));
   replace: let _ = now;
   killed-by: { tests: [server::health] }
+- name: avoided-tunnels-do-not-take-turns
+  file: core/src/routing/choose.rs
+  find: Some(rank) == earliest
+  replace: Some(rank) >= earliest
+  killed-by: { tests: [server::health] }
 - name: silent-upstream-keeps-its-rank
   file: core/src/node/worker/router/health.rs
   find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,

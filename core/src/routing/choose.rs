@@ -27,7 +27,7 @@ pub struct Loads {
     /// Tunnels that are suspected of being dead.
     suspected: BTreeSet<Target>,
     /// Tunnels whose agents could not reach their service, each with the time until which it is
-    /// avoided.
+    /// avoided, in the order of their latest refusals.
     avoided: VecDeque<(Instant, Target)>,
 }
 
@@ -58,7 +58,8 @@ impl Loads {
 
     /// Briefly avoids a local tunnel whose agent could not reach its service.
     pub(crate) fn avoid(&mut self, now: Instant, target: Target) {
-        if !target.is_remote() && !self.is_degraded(target) {
+        if !target.is_remote() {
+            self.avoided.retain(|(_, other)| *other != target);
             // Bound the list: lookups are linear, and avoiding this many tunnels at once does not
             // help.
             self.avoided.truncate(AVOIDED_MAX - 1);
@@ -90,7 +91,13 @@ impl Loads {
     /// Returns `true` if other targets are preferred to this tunnel, because it may be dead or its
     /// agent recently failed to reach the service.
     fn is_degraded(&self, target: Target) -> bool {
-        self.suspected.contains(&target) || self.avoided.iter().any(|(_, other)| *other == target)
+        self.suspected.contains(&target) || self.refusal_rank(target).is_some()
+    }
+
+    /// Returns the number of avoided tunnels whose latest refusal precedes that of `target`, if
+    /// `target` is avoided.
+    fn refusal_rank(&self, target: Target) -> Option<usize> {
+        self.avoided.iter().position(|(_, other)| *other == target)
     }
 
     /// Increments the number of calls in flight to `target`.
@@ -308,7 +315,11 @@ pub(super) fn choose_with_sessions(
     if same.is_some() {
         return same;
     }
-    let mut fits = upstreams.iter().filter(fit(healthy));
+    let fits = upstreams.iter().filter(fit(healthy));
+    // Avoided tunnels take turns, so that the attempts of another node's call reach each of them.
+    let rank = |u: &Upstream| if healthy { None } else { loads.refusal_rank(u.place) };
+    let earliest = if healthy { None } else { fits.clone().filter_map(rank).min() };
+    let mut fits = fits.filter(|u| rank(u).is_none_or(|rank| Some(rank) == earliest));
     let count = fits.clone().count();
     if count == 0 {
         return again(FailedAttempt::is_last_resort_candidate).filter(|u| health(u).is_some());

@@ -88,6 +88,28 @@ fn latest_refusal_is_avoided_for_one_second_if_all_services_were_unreachable() {
 }
 
 #[test]
+fn forwarded_upload_is_offered_to_each_agent_although_all_have_just_refused() {
+    const UPLOAD: &str =
+        "POST / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\ncontent-length: 1\r\n\r\nx";
+    let refusal = StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let mut c = Cluster::new(&[1, 1]);
+    c.online(1, 0, "a");
+    c.online(1, 0, "a");
+    c.pass(Duration::from_secs(2));
+    // Both tunnels remain avoided, because both agents keep refusing.
+    for _ in 0..20 {
+        c.ask(0, 0, UPLOAD);
+        let mut counts = [0; 2];
+        while let Some(agent) = (0..2).find(|agent| !c.idle(*agent)) {
+            let (stream, _) = c.called(agent);
+            counts[agent] += 1;
+            c.say(agent, stream, refusal.clone());
+        }
+        assert_eq!(counts, [1, 1]);
+    }
+}
+
+#[test]
 fn a_service_that_hangs_until_its_clients_give_up_is_ejected() {
     let (mut c, mut hung) = (two_agents(), 0);
     for _ in 0..40 {
