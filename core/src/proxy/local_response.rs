@@ -33,7 +33,8 @@ pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: 
     let mut fields = Fields::with_capacity(4, 128);
     fields.push(b"content-type", b"application/json");
     if matches!(codes.status, 429 | 503) {
-        fields.push(b"retry-after", b"1");
+        // A draining node is no reason to wait, because the next attempt can reach another node.
+        fields.push(b"retry-after", if reason == Reason::Draining { b"0" } else { b"1" });
     }
     if reason == Reason::UpgradeRequired {
         fields.push(b"upgrade", b"websocket");

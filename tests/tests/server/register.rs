@@ -82,6 +82,8 @@ fn registration_on_the_proxy_port_gets_503_during_a_drain() {
     rig.receive(early, register(TUNNEL).as_bytes());
     let text = rig.text(early);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"draining\""), "{text}");
+    // Behind a load balancer, an agent without a tunnel must not wait for seconds.
+    assert!(text.contains("retry-after: 0\r\n"), "{text}");
 }
 
 #[test]

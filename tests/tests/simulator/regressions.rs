@@ -8,8 +8,9 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 27] = [
+const SLOW: [&str; 29] = [
     "abandoned-logins-during-a-drain.yaml",
+    "agent-starts-beside-a-draining-node.yaml",
     "certificate-in-backoff-at-rest.yaml",
     "close-with-a-full-send-buffer.yaml",
     "crash-dated-in-the-future.yaml",
@@ -35,6 +36,7 @@ const SLOW: [&str; 27] = [
     "second-handshake-of-a-forwarder.yaml",
     "slept-through-a-death.yaml",
     "standby-agent-ends-its-grace-period.yaml",
+    "upload-after-both-services-were-down.yaml",
     "upload-through-a-small-tcp-window.yaml",
 ];
 
