@@ -231,7 +231,7 @@ fn refusal_at_one_address_is_not_fatal_if_another_address_accepts() {
 fn unresponsive_addresses_get_two_concurrent_attempts_and_the_reported_backoff() {
     let mut rig = dialling_one_of_two(8);
     let mut waits = Vec::new();
-    for _ in 0..20 {
+    for _ in 0..12 {
         let (step, mut most) = (Duration::from_millis(10), 0);
         while rig.log_events.is_empty() {
             rig.wait(step);

@@ -75,7 +75,11 @@ impl Tunnels {
     /// addresses dialed so far.
     fn on_slow_attempt(&mut self, io: &mut Io, at: RegistrationId, tried: usize) {
         let &Registration {
-            first_address_index, consecutive_failures: failures, is_racing, ..
+            first_address_index,
+            consecutive_failures: failures,
+            total_backoff,
+            is_racing,
+            ..
         } = self.registration(at);
         // One address can be a load balancer with a frozen node. Retrying it doubles the load on a
         // server that is only slow, so that is reserved for a caller with a timeout.
@@ -94,6 +98,7 @@ impl Tunnels {
             let other = self.registration_mut(at);
             other.first_address_index = first_address_index.wrapping_add(tried);
             other.consecutive_failures = failures;
+            other.total_backoff = total_backoff;
             other.is_extra_tunnel = false;
             other.is_racing = true;
             self.start_attempt(io, at);
