@@ -103,6 +103,21 @@ fn without_a_history_the_traffic_shows_lost_endpoints() {
 }
 
 #[test]
+fn outage_that_the_operator_has_intended_is_only_a_warning() {
+    for (cause, severity) in [
+        (Cause::TokenRevoked, "warning"),
+        (Cause::CredentialDeleted, "warning"),
+        (Cause::TenantSuspended, "warning"),
+        (Cause::AgentKilled, "error"),
+    ] {
+        let mut rig = rig();
+        record(&mut rig, "shop", "ann", cause);
+        rig.pass(SECOND);
+        assert_eq!(get(&mut rig, PATH).1["problems"][0]["severity"], severity, "{cause:?}");
+    }
+}
+
+#[test]
 fn previews_neither_hide_a_crash_nor_count_as_lost_after_a_clean_shutdown() {
     let mut rig = rig();
     record(&mut rig, "shop", "ann", Cause::AgentKilled);

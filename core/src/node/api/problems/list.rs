@@ -57,7 +57,7 @@ impl Problem {
     }
 
     pub(super) fn error_if(self, is_error: bool) -> Self {
-        if is_error { Self { severity: Severity::Error, ..self } } else { self }
+        Self { severity: if is_error { Severity::Error } else { Severity::Warning }, ..self }
     }
 
     pub(super) fn with_reason(self, code: &'static str) -> Self {
