@@ -74,11 +74,7 @@ pub fn main<P: Platform>() -> ExitCode {
         let _ = pico.print_help();
     }
     let result = match pico.try_get_matches_from(words) {
-        Ok(matches) => run::<P>(&matches).inspect_err(|failure| {
-            if daemon::is_service_command(&matches) {
-                screen::report::write_failure(failure);
-            }
-        }),
+        Ok(matches) => run::<P>(&matches),
         Err(error) if !error.use_stderr() => {
             // Print the help or version. Ignore write errors: the reader may have closed the pipe.
             let _ = error.print();
@@ -102,7 +98,16 @@ pub fn main<P: Platform>() -> ExitCode {
     }
 }
 
+/// Runs a command. If a service manager has started it, records why it fails.
 fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    dispatch::<P>(matches).inspect_err(|failure| {
+        if daemon::is_service_command(matches) {
+            screen::report::write_failure(failure);
+        }
+    })
+}
+
+fn dispatch<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     reject_misplaced_invite("", matches)?;
     // The usual soft limit of 1,024 is too low even for the demo.
     process::raise_descriptor_limit();

@@ -1,5 +1,6 @@
 //! `pico server`: runs a node.
 
+use super::screen::report;
 use clap::ArgMatches;
 use pico_core::host::Fault;
 use pico_io::config::{Server, server_sources};
@@ -16,8 +17,8 @@ use std::path::PathBuf;
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
     super::daemon::inherit_sockets()?;
-    super::screen::report::start()?;
-    super::screen::report::write();
+    report::start()?;
+    report::write();
     let sources = server_sources(matches)?;
     let is_named = matches.get_one::<String>("config").is_some_and(|path| !path.is_empty());
     let found = sources.path().filter(|_| !is_named).map(str::to_owned);
@@ -40,8 +41,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let (log_sink, end) = watch_fatal_events(log::events(), server.join_timeout);
     let workers = server.workers;
-    let plan = Plan::bind(server, log_sink)?.expecting_agents();
-    let plan = plan.with_events(|event| log::node_event(&event));
+    // A port in use has the exit code of a usage error, although the configuration is valid.
+    let plan = Plan::bind(server, log_sink)
+        .inspect_err(|failure| report::write_exit_reason(&failure.to_string()))?;
+    let plan = plan.expecting_agents().with_events(|event| log::node_event(&event));
     let plan = plan.with_config_monitor(monitor);
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {

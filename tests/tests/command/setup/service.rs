@@ -2,7 +2,9 @@
 
 use super::profiles::{sample_invite, with_sample};
 use super::{Machine, Run};
-use pico_sim::e2e::{Process, Runtime, Server, Service, reserved_address, skip_without, until};
+use pico_sim::e2e::{
+    Process, Runtime, Server, Service, reserved_address, skip_without, until, until_slowly,
+};
 use serde_json::{Value, json};
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
@@ -38,6 +40,8 @@ pico_sim::once!(
     an_endpoint_that_the_token_does_not_cover_causes_a_warning,
     a_new_token_does_not_rename_a_service,
     status_follows_the_endpoints_of_a_supervised_agent,
+    status_shows_a_rejected_configuration_before_and_after_a_restart,
+    installation_names_a_port_that_is_in_use,
     a_service_stops_although_a_response_never_ends,
     an_agent_service_reloads_on_request,
     launchd_warns_about_what_macos_denies,
@@ -710,6 +714,49 @@ fn status_follows_the_endpoints_of_a_supervised_agent(on: &'static Runtime) {
     let all: Value =
         serde_json::from_str(&host.run("status --json --manager launchd").ok()).unwrap();
     assert_eq!([&all[0]["state"], &all[0]["endpoints"][0]["status"]], ["running", "offline"]);
+}
+
+fn status_shows_a_rejected_configuration_before_and_after_a_restart(on: &'static Runtime) {
+    let (host, server) = (Host::new(on, "rejected"), Server::start(on, &["--workers", "1"]));
+    let valid = format!(
+        "connect.url: http://{}\nlisteners: [{{ endpoint: a, addr: 9 }}]\n",
+        server.upstream
+    );
+    host.write("agent.yaml", &valid);
+    let supervisor = supervise(&host, on, "agent start --watch --config agent.yaml");
+    let status = || host.run("status it --manager launchd").out;
+    until_slowly("the endpoint", || status().contains(" online"));
+    host.write("agent.yaml", &format!("{valid}unknown: 1\n"));
+    until_slowly("the error", || status().contains("agent.yaml:3"));
+    assert!(status().contains(" online"));
+
+    supervisor.terminate();
+    supervisor.wait();
+    let directory = host.0.path("root/Library/Application Support/Pico/services/pico-it");
+    let _supervisor =
+        Process::start("supervisor", on.command().args(["service", "run"]).arg(directory));
+    until_slowly("the failed start", || {
+        let status = status();
+        status.contains("agent.yaml:3") && !status.contains("Endpoint")
+    });
+}
+
+fn installation_names_a_port_that_is_in_use(on: &'static Runtime) {
+    let host = Host::new(on, "busy");
+    let squatter = TcpListener::bind("127.0.0.1:0").unwrap();
+    let busy = squatter.local_addr().unwrap();
+    let others = ["upstream", "admin", "gossip"].map(|it| format!("{it}.bind-addr: 127.0.0.1:0\n"));
+    host.write("pico.yaml", &format!("proxy.bind-addr: {busy}\n{}", others.concat()));
+    // The manager's stub starts nothing, so the test runs the server, and dates its report ahead.
+    let mut server = host.0.command("server --config pico.yaml");
+    Run::of(server.env("PICO_DAEMON_STATUS_FILE", host.0.path("status.json")), "");
+    let mut report: Value = serde_json::from_str(&host.read("status.json")).unwrap();
+    report["started_ms"] = u64::MAX.into();
+    host.run("install --user --config pico.yaml").ok();
+    host.write("home/.config/pico/services/pico-server/private/status.json", &report.to_string());
+    host.write("bin/systemctl.out", "ActiveState=inactive\n");
+    let run = host.run("install --user --config pico.yaml");
+    assert!(run.code == Some(1) && run.err.contains(&busy.port().to_string()), "{run:?}");
 }
 
 /// With the default of a minute, the wait for the exit would time out.

@@ -67,7 +67,9 @@ struct State {
     endpoints: BTreeMap<DisplayedListener, Endpoint>,
     /// The reason why all listeners refuse clients, despite their tunnels.
     refusal_reason: Option<&'static str>,
+    /// Why the changed configuration file was rejected.
     error: Option<String>,
+    exit_reason: Option<String>,
 }
 
 /// Starts to write the status file, if this process is a service.
@@ -94,12 +96,18 @@ pub(crate) fn start() -> io::Result<()> {
 
 /// Writes why a service's process exits.
 pub(crate) fn write_failure(failure: &Failure) {
-    let error = match failure {
-        Failure::Usage(why) => describe_invalid(&why.0),
-        Failure::Runtime(why) => pico_io::parse::invite::redact(&why.to_string()).into_owned(),
-    };
+    match failure {
+        Failure::Usage(why) => write_exit_reason(&describe_invalid(&why.0)),
+        Failure::Runtime(why) => write_exit_reason(&why.to_string()),
+    }
+}
+
+/// Writes why a service's process exits, unless an earlier call has given a reason. Every user can
+/// read `reason`.
+pub(crate) fn write_exit_reason(reason: &str) {
+    let reason = pico_io::parse::invite::redact(reason).replace('\n', "; ");
     if start().is_ok() {
-        update_state(|state| state.error = Some(error));
+        update_state(|state| _ = state.exit_reason.get_or_insert(reason));
         write();
     }
 }
@@ -125,7 +133,7 @@ pub(crate) fn write() {
     let state = lock(&writer.state);
     let mut endpoints: Vec<_> = state.endpoints.values().cloned().collect();
     let interruption = state.refusal_reason;
-    let error = state.error.clone();
+    let error = state.exit_reason.clone().or_else(|| state.error.clone());
     drop(state);
     for endpoint in endpoints.iter_mut().filter(|_| interruption.is_some()) {
         endpoint.status = Status::Offline;
