@@ -76,8 +76,12 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 }
 
 fn firewall_fix(cx: &Context, target: SocketAddr, protocols: &str) -> String {
+    let origins = cx.origins.iter().filter(|origin| origin.addresses.contains(&target.ip()));
+    let names: BTreeSet<_> = origins.map(|origin| &origin.record_name).collect();
+    let of =
+        if names.is_empty() { String::new() } else { format!(" of {}", join_with_commas(names)) };
     cx.target.operator_fix(&format!(
-        "check that a node runs at {}, or correct the DNS record, and open port {} \
+        "check that a node runs at {}, or correct the DNS record{of}, and open port {} \
          ({protocols}) in the firewall",
         target.ip(),
         target.port()

@@ -49,7 +49,7 @@ pub(super) fn describe_access(row: &Row) -> Option<String> {
     });
     let anyone = access.iter().all(|name| name == "denylist").then_some("anyone");
     let has_denylist = access.iter().any(|name| name == "denylist");
-    let denied = if has_denylist { " (some networks denied)" } else { "" };
+    let denied = if has_denylist { " (with a denylist)" } else { "" };
     Some(anyone.into_iter().chain(names).collect::<Vec<_>>().join(" + ") + denied)
 }
 

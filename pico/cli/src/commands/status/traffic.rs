@@ -256,7 +256,7 @@ fn summary_entries(found: &Summary) -> Vec<(&'static str, String)> {
     let mut lines = vec![("endpoints", if states.is_empty() { "none".into() } else { states })];
     lines.extend(traffic_entries(&found.traffic, found.window_seconds));
     let unknown = found.unknown_requests;
-    let line = format!("{unknown} for unknown endpoints; see pico status failures");
+    let line = format!("{unknown} for unknown or closed endpoints; see pico status failures");
     lines.extend((unknown > 0).then_some(("unrouted", line)));
     lines
 }

@@ -26,7 +26,7 @@ export function accessText({ access }) {
   if (!access) return access;
   if (access.includes("undeclared")) return access.includes("blocked") ? "nobody (needs --public)" : "only public paths";
   const names = access.filter((name) => name !== "denylist").map((name) => RESTRICTIONS[name] ?? name);
-  return (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (some networks denied)" : "");
+  return (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (with a denylist)" : "");
 }
 
 export const publicLink = (url) => /^https?:\/\//.test(url ?? "") && h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);

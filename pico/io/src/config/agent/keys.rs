@@ -194,8 +194,8 @@ const ADMIN: &[Key<Agent>] = &[key("admin.bind-addr", "HOST:PORT^", "")
 /// Keys for graceful shutdown.
 const SHUTDOWN: &[Key<Agent>] = &[key("grace-period", "DURATION", "1m")
     .help(
-        "Maximum time for in-flight requests to finish after a shutdown signal. For pico http \
-           and pico tcp on a terminal, the default is 1s",
+        "Maximum time for in-flight requests to finish after a shutdown signal. For pico http, \
+           pico tcp and pico udp on a terminal, the default is 1s",
     )
     .set(|a, text| parse_duration(text).map(|found| a.settings.grace = found))];
 
