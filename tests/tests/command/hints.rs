@@ -2,7 +2,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use crate::kit::Pair;
+use crate::kit::{Authority, Pair};
 use pico_sim::e2e::{Process, Runtime, Scripted, Server};
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -17,6 +17,7 @@ pico_sim::once!(
     tls_failures_yield_one_hint,
     hint_is_either_printed_or_logged_and_names_a_flag_that_works,
     hint_about_a_self_signed_certificate_ends_with_a_flag_that_works,
+    hint_about_a_certificate_without_names_offers_only_what_works,
 );
 
 const VITE: &str = "Blocked request. This host (\"shop.example.com\") is not allowed.";
@@ -197,6 +198,27 @@ fn hint_about_a_self_signed_certificate_ends_with_a_flag_that_works(on: &'static
         line.rsplit(' ').next().filter(|_| line.contains("Hint ")).map(str::to_owned)
     });
     assert_eq!([status, expose("after", &[&flag]).0], [502, 200]);
+}
+
+fn hint_about_a_certificate_without_names_offers_only_what_works(on: &'static Runtime) {
+    let ca = Authority::new("ca");
+    let pair = ca.issue(&[]);
+    let pem = file("common-name.pem", &(pair.cert + &pair.key));
+    let server = Server::start(on, &["--admin.tls.cert", pem.to_str().unwrap()]);
+    let (url, service) =
+        (format!("http://{}", server.upstream), format!("https://{}", server.admin));
+    let expose = |name, flag: &str| {
+        // The flag precedes the address, which must not become its value.
+        let mut agent = on.run(&["http", flag, &service, "--name", name, "--connect.url", &url]);
+        agent.wait_for("the endpoint", |line| line.contains(" online ").then_some(()));
+        (server.client().call("GET", "/health", name, "").status, agent)
+    };
+    let trust = format!("--service.tls.root-cas={}", file("common-name-ca.pem", &ca.pem).display());
+    let (status, mut agent) = expose("before", &trust);
+    let hint = agent.wait_for("the hint", |line| line.contains("Hint ").then(|| line.to_owned()));
+    assert!(hint.contains("subjectAltName"), "{hint}");
+    assert!(!hint.contains("server-name") && !hint.contains("root-cas"), "{hint}");
+    assert_eq!([status, expose("after", "--service.tls.insecure-skip-verify").0], [502, 200]);
 }
 
 fn hint_is_either_printed_or_logged_and_names_a_flag_that_works(on: &'static Runtime) {

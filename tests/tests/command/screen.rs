@@ -20,6 +20,7 @@ pico_sim::once!(
     pico_http_on_a_terminal_does_not_wait_for_open_responses,
     other_agents_finish_their_requests_and_show_how_to_exit,
     live_screen_shows_a_hint_and_does_not_mark_an_upgrade_as_failed,
+    prompt_for_a_password_is_not_a_failed_request,
     no_color_disables_colors,
     pressing_p_pauses_the_agent_and_exit_restores_the_terminal,
     log_lines_are_not_truncated_on_a_narrow_terminal,
@@ -124,6 +125,16 @@ fn live_screen_shows_a_hint_and_does_not_mark_an_upgrade_as_failed(on: &'static 
     screen.wait_for("Requests   3");
     let text = screen.stop();
     assert_eq!(text.matches("--service.host-header rewrite").count(), 1, "{text}");
+    assert!(!text.contains("failed"), "{text}");
+}
+
+fn prompt_for_a_password_is_not_a_failed_request(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let mut screen = Screen::run(expose(on, "http --basic-auth a:b --name", &service, &server));
+    screen.wait_for("online");
+    assert_eq!(server.client().call("GET", "/", "shop", "").status, 401);
+    screen.wait_for("Requests   1");
+    let text = screen.stop();
     assert!(!text.contains("failed"), "{text}");
 }
 

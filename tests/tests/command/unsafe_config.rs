@@ -22,6 +22,7 @@ pico_sim::once!(
     unauthenticated_agents_beyond_loopback_cause_a_warning,
     unauthenticated_agents_on_the_proxy_port_are_an_error_at_level_two,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
+    text_from_a_web_page_is_named_in_files_of_keys_and_networks,
     secret_given_as_a_file_name_is_not_printed,
     secret_does_not_become_a_file_name,
     ordinary_path_is_not_refused_as_a_secret,
@@ -323,6 +324,21 @@ fn invisible_characters_are_reported_in_every_kind_of_yaml_file(on: &'static Run
         let first = output.lines().next().unwrap();
         assert!(found == code && first.contains(place) && first.contains(" (U+"), "{output}");
     }
+}
+
+fn text_from_a_web_page_is_named_in_files_of_keys_and_networks(on: &'static Runtime) {
+    let folder = Folder::new(on, "pasted");
+    let (keys, networks) = ("upstream.auth.keys-file: rules", "proxy.trusted-proxies-file: rules");
+    for (config, file, cause) in [
+        ("```yaml\nworkers: 2\n```", "", "Markdown fence"),
+        (keys, &format!("```\n{KEY}\n```"), "Markdown fence"),
+        (keys, &format!("{KEY}\u{a0}x"), "U+00A0"),
+        (networks, "```\n10.0.0.1\n```", "Markdown fence"),
+    ] {
+        let (code, errors) = folder.check(config, file);
+        assert!(code == 2 && errors.contains(cause) && !errors.contains(KEY), "{errors}");
+    }
+    assert_eq!(folder.check(keys, &format!("{KEY}\u{a0}\n")).0, 0);
 }
 
 fn secret_given_as_a_file_name_is_not_printed(on: &'static Runtime) {

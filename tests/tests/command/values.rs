@@ -10,6 +10,7 @@ pico_sim::once!(
     common_value_formats_are_parsed_and_errors_suggest_a_fix,
     empty_environment_variable_counts_as_unset,
     usage_error_names_a_non_breaking_space,
+    program_without_arguments_prints_its_help,
     errors_for_raw_listeners_name_what_is_unsupported,
 );
 
@@ -73,6 +74,12 @@ fn usage_error_names_a_non_breaking_space(on: &'static Runtime) {
             "{error}"
         );
     }
+}
+
+fn program_without_arguments_prints_its_help(on: &'static Runtime) {
+    let output = on.command().stdin(Stdio::null()).output().unwrap();
+    let has_help = String::from_utf8_lossy(&output.stdout).contains("Usage:");
+    assert!(has_help && output.status.code() == Some(2), "{output:?}");
 }
 
 fn errors_for_raw_listeners_name_what_is_unsupported(on: &'static Runtime) {

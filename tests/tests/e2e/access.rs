@@ -19,6 +19,7 @@ pico_sim::once!(
     files_of_allowed_networks_and_trusted_proxies_are_reloaded_and_fail_closed,
     client_token_passes_a_login_while_other_endpoints_stay_open,
     a_node_and_an_agent_accept_htpasswd_files,
+    apparent_comment_is_part_of_the_password_and_causes_a_warning,
     list_that_is_broken_at_startup_closes_only_its_endpoints,
     list_that_is_broken_at_startup_is_one_problem,
     agent_service_starts_with_a_broken_users_file,
@@ -298,6 +299,19 @@ fn a_node_and_an_agent_accept_htpasswd_files(on: &Runtime) {
         let statuses = all.map(|credentials| log_in(&mut client, endpoint, credentials));
         assert_eq!(statuses, [200, 200, 401, 401, 401, 401], "{endpoint}");
     }
+}
+
+fn apparent_comment_is_part_of_the_password_and_causes_a_warning(on: &Runtime) {
+    let folder = Folder::new();
+    folder.write("users", "bob:one\nann:sesame # my sister\n");
+    let rules = folder.write("rules", "- {endpoint: a, access: basic, users-file: users}\n");
+    let mut server = Server::start(on, &["--proxy.endpoints-file", &rules]);
+    server.process.wait_for("the warning", |line| {
+        assert!(!line.contains("sesame"), "{line}");
+        (line.contains("a password contains") && line.contains(r#""line":2"#)).then_some(())
+    });
+    let passwords = ["ann:sesame", "ann:sesame # my sister"];
+    assert_eq!(passwords.map(|password| log_in(&mut server.client(), "a", password)), [401, 502]);
 }
 
 fn removed_password_is_rejected_even_if_another_file_fails_to_reload(on: &Runtime) {

@@ -194,9 +194,11 @@ fn access_log_file_omits_the_query_by_default(on: &Runtime) {
     };
     let text = line(&[]);
     assert!(text.contains("   shop  GET    /  200  ") && text.lines().count() == 1, "{text}");
+    assert!(text.ends_with("  client 127.0.0.1\n"), "{text}");
     assert!(line(&["--access-log.query", "true"]).contains("  /?secret=1  "));
     let json: Value = serde_json::from_str(&line(&["--access-log.format", "json"])).expect("JSON");
     assert_eq!((&json["path"], &json["status"]), (&"/".into(), &200.into()));
+    assert_eq!(json["client"], "127.0.0.1");
 }
 
 fn agent_error_includes_the_request_id_when_request_logging_is_off(on: &Runtime) {

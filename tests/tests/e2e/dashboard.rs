@@ -215,6 +215,7 @@ fn explain_a_request(browser: &mut Browser) {
     check_view(browser);
     visit(browser, "#/endpoints/dead-service", "dead-service");
     assert!(browser.text("[aria-label='Recent failures']").contains(HOSTILE_PATH));
+    assert!(browser.text("[aria-label='Recent clients']").contains("127.0.0.1"));
     check_view(browser);
 }
 
@@ -280,11 +281,13 @@ fn each_scope_manages_only_what_it_may(on: &Runtime) {
     assert_eq!(browser.text(".heading button"), "");
     visit(browser, "#/rules", "Rules");
     browser.click("#view .primary");
-    browser.fill("[name=networks]", "192.0.2.0/24");
+    browser.fill("[name=networks]", "# our offices\n192.0.2.0/24 # not 10.0.0.1\n198.51.100.7");
     submit(browser, "[name=endpoint]", "other");
     browser.wait_for_text("dialog .bad", "acme-*");
     submit(browser, "[name=endpoint]", "acme-api");
     browser.wait_for_text("td", "192.0.2.0/24");
+    let networks = &admin(&server, "GET", "/rules/acme-api")["networks"];
+    assert_eq!(*networks, json!(["192.0.2.0/24", "198.51.100.7"]));
     for (link, title) in [("#/domains", "Domains"), ("#/usage", "Usage"), ("#/audit", "Audit")] {
         visit(browser, link, title);
         check_view(browser);

@@ -1,11 +1,14 @@
 //! End-to-end tests of joining a cluster: over IPv6, with no reachable peer, and at the wrong port.
 
-use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, dead_address, until};
+use pico_sim::e2e::{
+    Agent, Client, Pair, Runtime, Server, Service, configure_network, dead_address, until,
+};
 
 pico_sim::once!(
     abort_if_join_fails_logs_the_cause_and_exits_with_1,
     node_logs_why_each_seed_cannot_be_joined,
     nodes_join_over_ipv6,
+    node_on_two_networks_names_both_of_its_addresses,
 );
 
 fn abort_if_join_fails_logs_the_cause_and_exits_with_1(on: &'static Runtime) {
@@ -46,5 +49,25 @@ fn nodes_join_over_ipv6(on: Pair) {
     let mut client = Client::connect(second.proxy);
     until("a response through the other node", || {
         client.call("GET", "/", "web", "").text() == "far"
+    });
+}
+
+fn node_on_two_networks_names_both_of_its_addresses(on: &'static Runtime) {
+    if !configure_network(&[
+        "address add 10.0.0.7 dev lo",
+        "address add 10.1.0.7 dev lo",
+        "route add default dev lo src 10.0.0.7",
+        "route add 10.1.0.0/24 dev lo src 10.1.0.7",
+    ]) {
+        return;
+    }
+    let key = "--cluster.keys=c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
+    let flags = ["--cluster.join=10.1.0.9:8004", "--cluster.join-timeout=500ms", key];
+    let server = Server::start_at(on, "0.0.0.0:0", &flags);
+    until("the advice", || {
+        let text = Client::connect(server.admin).call("GET", "/status/problems", "", "").text();
+        ["from 10.1.0.7", "advertises 10.0.0.7", "gossip.advertise-addr"]
+            .iter()
+            .all(|words| text.contains(words))
     });
 }

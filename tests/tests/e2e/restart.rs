@@ -15,6 +15,8 @@ pico_sim::once!(
     first_node_of_a_new_cluster_serves_without_waiting_for_its_seeds,
     node_holds_requests_after_an_outage_of_the_whole_cluster,
     node_that_rejoins_a_running_cluster_holds_no_requests,
+    #[cfg(target_os = "linux")]
+    server_adopts_the_ipv4_wildcard_of_a_socket_unit,
 );
 
 /// The addresses and the state directory of a server that restarts.
@@ -188,4 +190,22 @@ fn node_that_rejoins_a_running_cluster_holds_no_requests(on: Pair) {
     assert!(clock.now().since(began) < Duration::from_secs(10), "the request was held");
     // Only the history tells this process that the endpoint exists.
     until("the endpoint's traffic", || site.query("/status/traffic").text().contains("bookshop"));
+}
+
+#[cfg(target_os = "linux")]
+fn server_adopts_the_ipv4_wildcard_of_a_socket_unit(on: &'static Runtime) {
+    use std::os::fd::AsRawFd as _;
+
+    let socket = std::net::TcpListener::bind("0.0.0.0:0").expect("a free port");
+    socket2::SockRef::from(&socket).set_cloexec(false).expect("the socket is open");
+    let port = socket.local_addr().expect("the socket is bound").port();
+    let mut command = on.command();
+    command.env("LISTEN_FDS", "1").env("LISTEN_FDNAMES", "pico.socket");
+    command.env("LISTEN_FDS_FIRST_FD", socket.as_raw_fd().to_string());
+    command.args(["server", &format!("--proxy.bind-addr=:{port}")]);
+    command.args(["upstream", "admin", "gossip"].map(|it| format!("--{it}.bind-addr=127.0.0.1:0")));
+    let mut server = Process::start("server", &mut command);
+    server.wait_for("readiness", |line| line.contains(r#""ready""#).then_some(()));
+    let response = Client::connect(([127, 0, 0, 1], port).into()).call("GET", "/", "none", "");
+    assert_eq!(response.code(), "no_upstream");
 }

@@ -10,6 +10,7 @@ pico_sim::once!(
     any_node_diagnoses_dead_slow_and_failing_services,
     client_is_named_by_the_agent_and_by_every_node,
     only_accepted_passwords_name_their_users,
+    list_of_clients_can_be_turned_off,
     #[ignore = "slow"]
     timeout_names_the_handshake_that_got_no_response,
 );
@@ -30,6 +31,10 @@ fn client_is_named_by_the_agent_and_by_every_node(on: &Runtime) {
         rows.iter()
             .any(|row| row.split_whitespace().take(6).eq(["shop", "192.0.2.7", "-", "1", "0", "0"]))
     });
+    for path in ["/metrics", "/status/history/shop"] {
+        let response = Client::connect(entry.admin).call("GET", path, "", "");
+        assert!(response.status == 200 && !response.text().contains("192.0.2.7"), "{path}");
+    }
 }
 
 fn only_accepted_passwords_name_their_users(on: &Runtime) {
@@ -55,6 +60,17 @@ fn only_accepted_passwords_name_their_users(on: &Runtime) {
         assert!(!list.contains("secret"), "{list}");
         list.contains(r#""ann""#)
     });
+}
+
+fn list_of_clients_can_be_turned_off(on: &Runtime) {
+    let server = Server::start(on, &["--admin.recent-clients=false"]);
+    let _agent = Agent::start(on, &server, "shop", &dead_address().to_string());
+    assert_eq!(server.client().call("GET", "/cart", "shop", "").status, 502);
+    let get = |path| Client::connect(server.admin).call("GET", path, "", "").text();
+    // A request reaches both lists in the same report.
+    until("the failure", || get("/status/failures").contains("/cart"));
+    let list: serde_json::Value = serde_json::from_str(&get("/status/clients")).expect("JSON");
+    assert!(list["enabled"] == false && list["clients"] == serde_json::json!([]), "{list}");
 }
 
 fn timeout_names_the_handshake_that_got_no_response(on: &Runtime) {

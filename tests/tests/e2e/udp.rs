@@ -4,7 +4,7 @@
 
 use super::tokens::Folder;
 use pico_sim::e2e::{
-    Browser, Client, Process, Runtime, Server, dead_address, listening, until, until_some,
+    Browser, Client, Process, Runtime, Server, Service, dead_address, listening, until, until_some,
 };
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
@@ -19,9 +19,14 @@ pico_sim::on_each_runtime!(
 );
 
 mod status {
-    use super::failed_flow_is_not_shown_as_an_http_request;
+    use super::{
+        failed_flow_is_not_shown_as_an_http_request, open_flows_and_connections_are_recent_clients,
+    };
 
-    pico_sim::once!(failed_flow_is_not_shown_as_an_http_request);
+    pico_sim::once!(
+        failed_flow_is_not_shown_as_an_http_request,
+        open_flows_and_connections_are_recent_clients,
+    );
 }
 
 /// Starts a service that returns each datagram, after `tag` if that is not empty.
@@ -168,4 +173,25 @@ fn failed_flow_is_not_shown_as_an_http_request(on: &Runtime) {
     browser.open(&format!("http://{}/#/requests", server.admin));
     browser.wait_for_text("td", "UDP flow");
     assert!(!browser.text("tbody").contains("101 failed"));
+}
+
+fn open_flows_and_connections_are_recent_clients(on: &Runtime) {
+    let (server, port) = node(on, "127.0.0.1", &[]);
+    let udp = echo("127.0.0.1:0", b"").unwrap().to_string();
+    let tcp = Service::start("db");
+    let _agents = [["udp", "game", &udp], ["tcp", "db", &tcp.target()]]
+        .map(|arguments| agent(on, &server, &arguments));
+    exchange(&client(port), b"hi", b"hi");
+    let mut connection = server.client();
+    connection.send("CONNECT db:1 HTTP/1.1\r\nhost: db:1\r\n\r\n").unwrap();
+    assert_eq!(connection.next_head().word(1), "200");
+    until("both clients", || {
+        let text = Client::connect(server.admin).call("GET", "/status/clients", "", "").text();
+        let list: serde_json::Value = serde_json::from_str(&text).unwrap();
+        ["tcp", "udp"].into_iter().all(|protocol| {
+            list["clients"].as_array().unwrap().iter().any(|row| {
+                row["protocol"] == protocol && row["address"] == "127.0.0.1" && row["open"] == 1
+            })
+        })
+    });
 }

@@ -80,6 +80,9 @@ fn invalid_input_names_the_field_and_changes_nothing() {
         ("PUT /rules/acme-api", "", "body"),
         ("PUT /rules/acme-api", r#"{"networks": []}"#, "networks"),
         ("PUT /rules/acme-api", r#"{"networks": null}"#, "networks"),
+        ("PUT /rules/acme-api", r#"{"networks-file": "a"}"#, "networks-file"),
+        ("PUT /rules/acme-api", r#"{"deny-networks-file": "a"}"#, "deny-networks-file"),
+        ("PUT /rules/acme-api", r#"{"users-file": "a"}"#, "users-file"),
         ("PUT /rules/acme-api", r#"{"networks": ["10.0.0.1/8"]}"#, "networks"),
         ("PATCH /rules/acme-api", r#"{"network": null}"#, "network"),
         ("PUT /rules/acme-api", r#"{"access": "token"}"#, "access"),
@@ -96,6 +99,13 @@ fn invalid_input_names_the_field_and_changes_nothing() {
         assert_eq!((status, named), (400, Some(field)), "{line} {body}");
     }
     assert_eq!(rig.node.records().summary(), before);
+}
+
+#[test]
+fn list_that_exceeds_a_request_is_referred_to_a_file() {
+    let body = serde_json::json!({ "networks": vec!["192.0.2.0/24"; 5_000] }).to_string();
+    let (status, error) = call(&mut node(0), "PUT /rules/shop", &body);
+    assert!(status == 400 && error.to_string().contains("networks-file"), "{error}");
 }
 
 #[test]

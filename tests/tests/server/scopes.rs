@@ -230,6 +230,12 @@ fn every_route_admits_exactly_its_scopes_on_both_ports() {
             assert!(text.starts_with(&format!("HTTP/1.1 {expected}")), "{context}");
             let is_operator = port == Port::Admin && matches!(scope, "read" | "full");
             assert!(is_operator || !text.contains(RIVAL), "{context}");
+            // A CDN can be in front of the proxy port.
+            let is_private = text.contains("cache-control: private, no-store");
+            assert!(
+                port == Port::Admin || !text.starts_with("HTTP/1.1 200") || is_private,
+                "{context}"
+            );
             let scope = scope.trim_start_matches("tenant-");
             assert!(path != "/whoami" || expected != "20" || text.contains(scope), "{context}");
         }

@@ -15,6 +15,9 @@ pico_sim::once!(
     probes_are_absent_from_the_lists_of_requests,
     each_missing_dns_record_is_reported,
     cluster_certificate_and_port_failures_are_reported,
+    each_closed_address_is_reported_with_its_dns_record,
+    each_missing_delegation_is_reported,
+    tenant_is_told_which_of_its_domains_are_not_active,
     clock_skew_is_reported,
     login_provider_is_checked_and_the_callback_url_is_printed,
     missing_records_of_a_second_wildcard_are_reported,
@@ -133,6 +136,10 @@ fn probes_are_absent_from_the_lists_of_requests(on: &'static Runtime) {
         failures.contains("/later")
     });
     assert!(!failures.contains("/pico-doctor") && !failures.contains("\"/\""), "{failures}");
+    for list in ["endpoints", "top", "clients"] {
+        let rows = host.run(&format!("status {list} --json")).ok();
+        assert!(!rows.contains("\"endpoint\""), "{list}: {rows}");
+    }
 }
 
 fn each_missing_dns_record_is_reported(on: &'static Runtime) {
@@ -169,6 +176,42 @@ fn cluster_certificate_and_port_failures_are_reported(on: &'static Runtime) {
     let proxy = server.proxy.to_string();
     drop(server);
     fails(&doctor(&laptop, dns), "Ports", &proxy);
+}
+
+fn each_closed_address_is_reported_with_its_dns_record(on: &'static Runtime) {
+    let host = Machine::new(on, "closed-host");
+    let _server = host.serve("pico.test", "");
+    let records = [("pico.test", A, &[127, 0, 0, 2][..]), ("*.pico.test", A, &[127, 0, 0, 3])];
+    let run = doctor(&host, dns(&records));
+    for words in ["127.0.0.2:", "127.0.0.3:", "record of pico.test", "record of *.pico.test"] {
+        fails(&run, "Ports", words);
+    }
+}
+
+fn each_missing_delegation_is_reported(on: &'static Runtime) {
+    let host = Machine::new(on, "delegation-host");
+    host.init("pico.test").ok();
+    edit(&host, "\"*.pico.test\"]", "\"*.pico.test\", \"*.shop.pico.test\"]");
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD]));
+    for record in [
+        "*.shop.pico.test. A",
+        "_acme-challenge.pico.test. NS",
+        "_acme-challenge.shop.pico.test. NS",
+    ] {
+        fails(&run, "DNS", record);
+    }
+}
+
+fn tenant_is_told_which_of_its_domains_are_not_active(on: &'static Runtime) {
+    let [host, laptop] = ["pending-host", "pending-laptop"].map(|name| Machine::new(on, name));
+    let mut server = host.serve("pico.test", "state-dir: state\nproxy.tenant-api: true");
+    server.process.wait_for("readiness", |line| line.contains(r#""ready""#).then_some(()));
+    laptop.log_in(&host, "alice");
+    host.run("domain add shop.test alice-shop").ok();
+    host.run("domain add blog.test bob-blog").ok();
+    let run = doctor(&laptop, dns(&[DOMAIN, WILDCARD]));
+    assert!(checks(&run, "note").contains(&"Domains"), "{run:?}");
+    assert!(run.out.contains("- shop.test: ") && !run.out.contains("blog.test"), "{run:?}");
 }
 
 fn a_broken_custom_domain_fails_after_all_other_checks(on: &'static Runtime) {

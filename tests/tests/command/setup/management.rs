@@ -1,7 +1,7 @@
 //! The commands that call the management API (`spec/commands.md`).
 
 use super::{Machine, Run};
-use pico_sim::e2e::{Client, Runtime, Server};
+use pico_sim::e2e::{Client, Runtime, Server, until_slowly};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -15,6 +15,7 @@ pico_sim::once!(
     profile_is_used_if_the_key_of_the_local_node_is_unreadable,
     commands_take_nothing_from_an_existing_tenant,
     new_domain_is_reported_as_unchecked,
+    only_the_owner_sees_that_an_agent_has_rejected_its_file,
     command_names_the_scope_that_it_lacks,
     list_reads_back_the_largest_metadata,
     lists_and_backups_span_several_pages,
@@ -214,6 +215,23 @@ fn new_domain_is_reported_as_unchecked(on: &'static Runtime) {
     let domain = host.json("domain add shop.test acme");
     assert_eq!(domain["status"], "pending");
     assert!(domain["message"].as_str().unwrap().contains("is waiting for a DNS check"), "{domain}");
+}
+
+fn only_the_owner_sees_that_an_agent_has_rejected_its_file(on: &'static Runtime) {
+    let (host, _server) = serve(on, "rejected-host", "state-dir: state\nproxy.tenant-api: true");
+    let [alice, bob] = ["alice", "bob"].map(|name| {
+        let laptop = Machine::new(on, &format!("rejected-{name}"));
+        laptop.log_in(&host, name);
+        laptop
+    });
+    let valid = "listeners: [{ endpoint: alice-shop, addr: 9 }]\n";
+    fs::write(alice.path("agent.yaml"), valid).unwrap();
+    let mut agent = alice.start("agent start --watch --config agent.yaml");
+    agent.wait_for("the tunnel", |line| line.contains(" online").then_some(()));
+    fs::write(alice.path("agent.yaml"), format!("{valid}unknown: 1\n")).unwrap();
+    let is_shown = |laptop: &Machine| laptop.run("status").out.contains("pico config check");
+    until_slowly("the problem", || is_shown(&alice));
+    assert!(!is_shown(&bob));
 }
 
 fn command_names_the_scope_that_it_lacks(on: &'static Runtime) {

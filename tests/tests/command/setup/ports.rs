@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use super::Machine;
-use super::doctor::{DOMAIN, WILDCARD, checks, dns, doctor};
+use super::doctor::{DOMAIN, WILDCARD, checks, dns, doctor, fails};
 use pico_sim::e2e::{
     Client, Process, Runtime, Server, Service, listening, reserved_address, until, until_slowly,
 };
@@ -27,6 +27,7 @@ pico_sim::once!(
     port_with_the_default_protocol_names_the_flag_for_udp,
     doctor_on_a_laptop_tests_the_port_of_a_stopped_agent,
     doctor_ignores_the_port_of_a_suspended_tenant,
+    doctor_reports_each_port_that_cannot_open,
 );
 
 const STATE: &str = "state-dir: state\nproxy.tenant-api: true\n";
@@ -218,6 +219,23 @@ fn doctor_ignores_the_port_of_a_suspended_tenant(on: &'static Runtime) {
     host.run("tenant suspend alice").ok();
     assert_eq!(host.json(&format!("port show {port}"))["status"], "failed");
     doctor(&host, dns(&[DOMAIN, WILDCARD])).ok();
+}
+
+fn doctor_reports_each_port_that_cannot_open(on: &'static Runtime) {
+    let host = Machine::new(on, "doctor-taken");
+    let squatters = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let ports = squatters.each_ref().map(|socket| socket.local_addr().unwrap().port());
+    let _server = ready(host.serve("pico.test", &format!("{STATE}proxy.ports: {ports:?}")));
+    for port in ports {
+        host.run(&format!("port add db{port} {port}"));
+        until_slowly("the failure", || {
+            host.json(&format!("port show {port}"))["status"] == "failed"
+        });
+    }
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD]));
+    for port in ports {
+        fails(&run, "Port", &format!("port {port}: "));
+    }
 }
 
 fn list_of_ports_skips_the_servers_own(on: &'static Runtime) {
