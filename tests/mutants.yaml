@@ -2775,8 +2775,8 @@
   killed-by: { tests: [simulator::restarts::draining_node] }
 - name: swallowed-request-is-never-sent-again
   file: core/src/proxy/call/second_attempt.rs
-  find: "Duration::from_secs(2);"
-  replace: "Duration::from_secs(20);"
+  find: started_at + SECOND_ATTEMPT_DELAY <= now
+  replace: started_at + SECOND_ATTEMPT_DELAY * 10 <= now
   killed-by: { tests: [simulator::silence::swallowed] }
 - name: swallowed-unsafe-request-is-sent-again
   file: core/src/proxy/call/second_attempt.rs
