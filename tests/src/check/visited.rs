@@ -7,6 +7,7 @@ use super::visits::{self, FinishedVisit};
 use super::{Excuse, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
+use crate::sites::Decision::{RestrictedByAgent, Undeclared};
 use crate::sites::{Decision, HostName, PolicyVersion, Site, VisitKind};
 use crate::sometimes;
 use core::time::Duration;
@@ -81,8 +82,8 @@ fn excuse(
     if let Some(excuse) = empty_node_excuse(run, visit) {
         return Some(excuse);
     }
-    if visit.decisions(run, visit.ended).iter().all(is_refused_by_node) && path.has_sound_entry(run)
-    {
+    let decisions = visit.decisions(run, visit.ended);
+    if decisions.iter().all(is_refused_by_node) && path.has_sound_entry(run) {
         return None;
     }
     let has_moved = |PolicyVersion { policy, .. }: &PolicyVersion| {
@@ -93,18 +94,15 @@ fn excuse(
     // The reset can discard the response to a CONNECT, before the service has received any data.
     let visitor = run.visitor_of(record.visit.client);
     let has_lost_response = record.visit.kind == VisitKind::Connect
-        && record.status.is_none()
         && record.conn.is_some_and(|conn| run.world.net().was_truncated(visitor, conn))
         && visit.decisions(run, record.began).iter().any(|decision| decision.is_admitted());
-    let was_open = record.status.is_some_and(|status| status < 300)
-        || !visit.arrivals.is_empty()
-        || has_lost_response;
+    // A change can also abort an agent's refusal, which the node takes for any other response.
+    let has_lost_refusal = matches!(decisions[..], [RestrictedByAgent | Undeclared, _, ..]);
+    let was_open = record.status.map_or(has_lost_response || has_lost_refusal, |it| it < 300)
+        || !visit.arrivals.is_empty();
+    let versions = run.administration.in_force(record.visit.node, record.began, visit.ended);
     let has_changed = !is_admitted && was_open && (lasts || !record.is_complete)
-        || run
-            .administration
-            .in_force(record.visit.node, record.began, visit.ended)
-            .iter()
-            .any(has_moved);
+        || versions.iter().any(has_moved);
     let lately = earlier(record.began, REGISTRATION);
     let mut recent = run.administration.in_force(record.visit.node, lately, record.began).iter();
     let is_registering =

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 29] = [
+const SLOW: [&str; 30] = [
     "abandoned-logins-during-a-drain.yaml",
     "agent-starts-beside-a-draining-node.yaml",
     "certificate-in-backoff-at-rest.yaml",
@@ -31,6 +31,7 @@ const SLOW: [&str; 29] = [
     "peer-returns-while-the-last-nodes-drain.yaml",
     "read-after-an-interrupted-reunion.yaml",
     "refusal-dated-in-the-future.yaml",
+    "refusal-during-a-change-of-rules.yaml",
     "repeated-change-beside-an-old-node.yaml",
     "return-by-replayed-datagrams.yaml",
     "second-handshake-of-a-forwarder.yaml",
