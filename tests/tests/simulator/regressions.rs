@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 30] = [
+const SLOW: [&str; 31] = [
     "abandoned-logins-during-a-drain.yaml",
     "agent-starts-beside-a-draining-node.yaml",
     "certificate-in-backoff-at-rest.yaml",
@@ -35,6 +35,7 @@ const SLOW: [&str; 30] = [
     "repeated-change-beside-an-old-node.yaml",
     "return-by-replayed-datagrams.yaml",
     "second-handshake-of-a-forwarder.yaml",
+    "session-behind-a-leaving-node.yaml",
     "slept-through-a-death.yaml",
     "standby-agent-ends-its-grace-period.yaml",
     "upload-after-both-services-were-down.yaml",

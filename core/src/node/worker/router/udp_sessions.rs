@@ -138,8 +138,12 @@ pub(super) fn next_tunnel(
     upstreams: &[Upstream],
     signals: &Signals<'_>,
 ) -> Option<(Target, SessionSearch)> {
-    let can_ask = |upstream: &&Upstream| signals.usability(**upstream).reaches_service();
-    let next = upstreams.iter().filter(can_ask).find_map(|upstream| {
+    let is_healthy = |upstream: &&Upstream| signals.usability(**upstream).reaches_service();
+    // A leaving node can have the only tunnel of an agent that has yet to move.
+    let is_leaving = |upstream: &&Upstream| signals.usability(**upstream).serves_while_leaving();
+    let mut candidates =
+        upstreams.iter().filter(is_healthy).chain(upstreams.iter().filter(is_leaving));
+    let next = candidates.find_map(|upstream| {
         let tunnel_index = asked.iter().filter(|tried| tried.place == upstream.place).count();
         let has_more = tunnel_index < to_usize(upstream.weight.into());
         has_more.then_some((upstream.place, SessionSearch { tunnel_index }))

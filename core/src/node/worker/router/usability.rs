@@ -37,6 +37,11 @@ impl Usability {
     pub(super) fn reaches_service(self) -> bool {
         self.reaches_agent() && self.available_tunnels > 0
     }
+
+    /// Like [`Self::reaches_service`], for a node that is shutting down.
+    pub(super) fn serves_while_leaving(self) -> bool {
+        self.path == Some(PeerHealth::Leaving) && !self.is_silent && self.available_tunnels > 0
+    }
 }
 
 /// The signals about the targets of one call.
