@@ -1294,6 +1294,11 @@
   find: Some(rank) == earliest
   replace: Some(rank) >= earliest
   killed-by: { tests: [server::health] }
+- name: session-search-skips-a-leaving-node
+  file: core/src/node/worker/router/usability.rs
+  find: self.path == Some(PeerHealth::Leaving) && !self.is_silent
+  replace: self.path == Some(PeerHealth::Leaving) && self.is_silent
+  killed-by: { simulator: replay ../found/session-behind-a-leaving-node.yaml }
 - name: silent-upstream-keeps-its-rank
   file: core/src/node/worker/router/health.rs
   find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
@@ -1563,12 +1568,12 @@
   file: core/src/cluster/history/machine.rs
   find: self.nodes.expire(self.now().unix);
   replace: ""
-  killed-by: { simulator: replay ../found/instance-that-started-with-a-wrong-date.yaml }
+  killed-by: { tests: [server::history] }
 - name: clock-set-back-expires-a-node-record
   file: core/src/cluster/history/nodes.rs
   find: self.expires.max(expires)
   replace: expires
-  killed-by: { simulator: replay ../found/node-record-written-while-the-clock-is-behind.yaml }
+  killed-by: { tests: [server::history] }
 - name: overwritten-history-entry-is-not-restored
   file: core/src/cluster/history/store.rs
   find: MissingChanges::Own => Some(Duration::ZERO)
@@ -2750,7 +2755,7 @@
   file: core/src/node/model/roster.rs
   find: if absence != Absence::Unreachable && is_replaced || is_forgotten {
   replace: if absence == Absence::Suspect && is_replaced || is_forgotten {
-  killed-by: { simulator: run --scenario hanging-service }
+  killed-by: { tests: [server::known_nodes] }
 
 # Paths that must be as good as a direct connection
 - name: upload-window-ignores-the-clients-distance

@@ -187,17 +187,20 @@ fn window_growth_is_bounded_for_a_slow_consumer() {
 
 #[test]
 fn window_does_not_grow_when_a_stalled_consumer_catches_up() {
-    let mut pair = apart(100);
-    let stream = pair.open(D, 1, get(&[]), true);
-    pair.exchange();
-    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
-    let window = credit(&mut pair);
-    pair.say(A, stream, data(&vec![0; window], false));
-    pair.exchange();
-    pair.now = pair.now + Duration::from_secs(1);
-    pair.say(D, stream, StreamEvent::Credit(window));
-    pair.exchange();
-    assert_eq!(credit(&mut pair), window);
+    // The second stall is too short to count as a standing queue.
+    for (round_trip, stall) in [(100, 1_000), (5, 200)] {
+        let mut pair = apart(round_trip);
+        let stream = pair.open(D, 1, get(&[]), true);
+        pair.exchange();
+        pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
+        let window = credit(&mut pair);
+        pair.say(A, stream, data(&vec![0; window], false));
+        pair.exchange();
+        pair.now = pair.now + Duration::from_millis(stall);
+        pair.say(D, stream, StreamEvent::Credit(window));
+        pair.exchange();
+        assert_eq!(credit(&mut pair), window, "{stall} ms");
+    }
 }
 
 #[test]

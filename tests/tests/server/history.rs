@@ -289,6 +289,35 @@ fn node_whose_clock_is_behind_does_not_expire_the_record_of_an_endpoint() {
     assert!(record.expires > UnixTime::from_unix(START_MS / 1_000));
 }
 
+#[test]
+fn node_whose_clock_is_behind_does_not_expire_its_own_record() {
+    let mut net = three();
+    net.open(0, "web", agent("a", 1));
+    net.pass(5);
+    set_clock(&mut net, 0, 30);
+    net.pass(120);
+    let mut records = net.nodes[2].records.values();
+    assert!(records.all(|record| record.expires > UnixTime::from_unix(START_MS / 1_000)));
+}
+
+#[test]
+fn expired_record_of_a_node_is_forgotten_as_soon_as_the_clock_jumps() {
+    let in_hours = |hours: u64| UnixTime::from_unix(START_MS / 1_000 + hours * 3_600);
+    let mut net = three();
+    net.kill(0);
+    net.pass(5);
+    // A node with a wrong date writes records that expire early.
+    for record in net.nodes[1].records.values().cloned().collect::<Vec<_>>() {
+        let record = Record { version: record.version + 1, expires: in_hours(2), ..record };
+        net.nodes[1].merge(net.now, &record);
+    }
+    let stops =
+        |net: &Net| story(&json!(net.nodes[1].history.unattributed(net.now, Window::default())));
+    assert_eq!(stops(&net), ["node_stopped node_died"]);
+    net.input(1, Input::UnixTime(in_hours(3)));
+    assert_eq!(stops(&net), [""; 0]);
+}
+
 fn with_budget(nodes: usize, budget: usize) -> Net {
     let mut options = Options::default();
     options.budget = budget;

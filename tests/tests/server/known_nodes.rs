@@ -1,7 +1,7 @@
 //! Missing nodes in warnings and problems, and how to forget them (`spec/known-nodes.md`).
 
 use crate::server::isolation::joining;
-use crate::server::kit::{Agent, Cluster, address, gossip_settings};
+use crate::server::kit::{Agent, Cluster, address, gossip_settings, seed};
 use crate::server::problems::lines;
 use pico_core::event::Event;
 use pico_core::host::{Fault, Host as _};
@@ -91,6 +91,18 @@ fn only_a_missing_node_can_be_forgotten() {
     let (status, error) = cluster.request(0, "DELETE /nodes/n7");
     assert!(status == 404 && error.to_string().contains("the missing nodes are n1"), "{error}");
     assert_eq!(problems(&mut cluster), ["node_dead n1"]);
+}
+
+#[test]
+fn dead_node_is_not_missing_once_another_has_its_address() {
+    let mut cluster = bereaved();
+    let mut settings = gossip_settings(7);
+    settings.addr = address(1);
+    let mut config = defaults::node_config(settings);
+    config.seeds = vec![seed(0)];
+    cluster.start(1, config);
+    cluster.pass(SECOND * 10);
+    assert_eq!(cluster.request(0, "GET /status/cluster").1["missing"], json!([]));
 }
 
 #[test]

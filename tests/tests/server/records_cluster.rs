@@ -237,6 +237,24 @@ fn node_without_the_objects_stays_pending_after_its_join_times_out() {
 }
 
 #[test]
+fn node_without_seeds_is_pending_until_it_has_the_objects_of_a_node_that_joins() {
+    let mut source = management_kit::node(0);
+    ok(&mut source, "PUT /rules/db", r#"{"networks": "10.0.0.0/8"}"#);
+    let c = &mut Cluster::default();
+    c.blocks_pulls = true;
+    start_with(c, 0, &[1], add_cluster_key);
+    restore(c, source.node.records().iter(Kind::RULE).cloned());
+    start_with(c, 1, &[], add_cluster_key);
+    c.pass(gossip::Timing::default().catch_up + SECOND);
+    assert!(c.nodes[1].node.snapshot().registry.is_pending);
+
+    c.blocks_pulls = false;
+    c.pass(6 * SECOND);
+    let registry = &c.nodes[1].node.snapshot().registry;
+    assert!(!registry.is_pending && registry.rule("db").is_some());
+}
+
+#[test]
 fn empty_nodes_found_a_cluster_only_if_all_their_seeds_answer() {
     let cases: [(&[&[usize]], &[usize]); 8] = [
         (&[&[]], &[0]),
