@@ -129,7 +129,8 @@ fn live_screen_shows_a_hint_and_does_not_mark_an_upgrade_as_failed(on: &'static 
 }
 
 fn prompt_for_a_password_is_not_a_failed_request(on: &'static Runtime) {
-    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let server = Server::start(on, &[]);
+    let service = Scripted::start();
     let mut screen = Screen::run(expose(on, "http --basic-auth a:b --name", &service, &server));
     screen.wait_for("online");
     assert_eq!(server.client().call("GET", "/", "shop", "").status, 401);

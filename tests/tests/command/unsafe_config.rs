@@ -328,7 +328,8 @@ fn invisible_characters_are_reported_in_every_kind_of_yaml_file(on: &'static Run
 
 fn text_from_a_web_page_is_named_in_files_of_keys_and_networks(on: &'static Runtime) {
     let folder = Folder::new(on, "pasted");
-    let (keys, networks) = ("upstream.auth.keys-file: rules", "proxy.trusted-proxies-file: rules");
+    let keys = "upstream.auth.keys-file: rules";
+    let networks = "proxy.trusted-proxies-file: rules";
     for (config, file, cause) in [
         ("```yaml\nworkers: 2\n```", "", "Markdown fence"),
         (keys, &format!("```\n{KEY}\n```"), "Markdown fence"),

@@ -67,7 +67,7 @@ fn list_of_clients_can_be_turned_off(on: &Runtime) {
     let _agent = Agent::start(on, &server, "shop", &dead_address().to_string());
     assert_eq!(server.client().call("GET", "/cart", "shop", "").status, 502);
     let get = |path| Client::connect(server.admin).call("GET", path, "", "").text();
-    // A request reaches both lists in the same report.
+    // A worker reports failures and clients together, so the client would now be listed too.
     until("the failure", || get("/status/failures").contains("/cart"));
     let list: serde_json::Value = serde_json::from_str(&get("/status/clients")).expect("JSON");
     assert!(list["enabled"] == false && list["clients"] == serde_json::json!([]), "{list}");

@@ -41,7 +41,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let (log_sink, end) = watch_fatal_events(log::events(), server.join_timeout);
     let workers = server.workers;
-    // A port in use has the exit code of a usage error, although the configuration is valid.
+    // A port in use is a usage error, which the status file would otherwise describe as an invalid
+    // configuration.
     let plan = Plan::bind(server, log_sink)
         .inspect_err(|failure| report::write_exit_reason(&failure.to_string()))?;
     let plan = plan.expecting_agents().with_events(|event| log::node_event(&event));

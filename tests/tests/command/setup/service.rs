@@ -717,7 +717,8 @@ fn status_follows_the_endpoints_of_a_supervised_agent(on: &'static Runtime) {
 }
 
 fn status_shows_a_rejected_configuration_before_and_after_a_restart(on: &'static Runtime) {
-    let (host, server) = (Host::new(on, "rejected"), Server::start(on, &["--workers", "1"]));
+    let host = Host::new(on, "rejected");
+    let server = Server::start(on, &["--workers", "1"]);
     let valid = format!(
         "connect.url: http://{}\nlisteners: [{{ endpoint: a, addr: 9 }}]\n",
         server.upstream

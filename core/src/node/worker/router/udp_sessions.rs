@@ -139,7 +139,7 @@ pub(super) fn next_tunnel(
     signals: &Signals<'_>,
 ) -> Option<(Target, SessionSearch)> {
     let is_healthy = |upstream: &&Upstream| signals.usability(**upstream).reaches_service();
-    // A leaving node can have the only tunnel of an agent that has yet to move.
+    // Until an agent has moved, its only tunnel can be on a node that is shutting down.
     let is_leaving = |upstream: &&Upstream| signals.usability(**upstream).serves_while_leaving();
     let mut candidates =
         upstreams.iter().filter(is_healthy).chain(upstreams.iter().filter(is_leaving));
