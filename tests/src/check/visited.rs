@@ -7,8 +7,8 @@ use super::visits::{self, FinishedVisit};
 use super::{Excuse, Violation};
 use crate::actors::{Query, VisitRecord};
 use crate::run::Run;
-use crate::sites::Decision::{RestrictedByAgent, Undeclared};
-use crate::sites::{Decision, HostName, PolicyVersion, Site, VisitKind};
+use crate::sites::Decision::{Closed, Restricted, RestrictedByAgent};
+use crate::sites::{HostName, PolicyVersion, Site, VisitKind};
 use crate::sometimes;
 use core::time::Duration;
 
@@ -35,10 +35,8 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
         let versions = run.administration.in_force(record.visit.node, record.began, visit.ended);
         let is_admitted = versions.iter().enumerate().all(|(index, version)| {
             let policy = &version.policy;
-            let withdraws = |earlier: &PolicyVersion| {
-                policy.requires_more_than(&earlier.policy, site, &record.visit)
-                    || policy.withdraws_declaration(&earlier.policy, site, &record.visit)
-            };
+            let withdraws =
+                |old: &PolicyVersion| policy.withdraws(&old.policy, site, &record.visit);
             policy.decide(Some(site), &record.visit).is_admitted()
                 && !versions[..index].iter().any(withdraws)
         });
@@ -77,13 +75,12 @@ fn excuse(
 ) -> Option<Excuse> {
     let record = visit.record;
     let path = visit.path(run, site);
-    let is_refused_by_node =
-        |decision: &Decision| matches!(decision, Decision::Restricted | Decision::Closed);
     if let Some(excuse) = empty_node_excuse(run, visit) {
         return Some(excuse);
     }
     let decisions = visit.decisions(run, visit.ended);
-    if decisions.iter().all(is_refused_by_node) && path.has_sound_entry(run) {
+    let is_refused_by_node = decisions.iter().all(|it| matches!(it, Restricted | Closed));
+    if is_refused_by_node && path.has_sound_entry(run) {
         return None;
     }
     let has_moved = |PolicyVersion { policy, .. }: &PolicyVersion| {
@@ -96,18 +93,22 @@ fn excuse(
     let has_lost_response = record.visit.kind == VisitKind::Connect
         && record.conn.is_some_and(|conn| run.world.net().was_truncated(visitor, conn))
         && visit.decisions(run, record.began).iter().any(|decision| decision.is_admitted());
-    // A change can also abort an agent's refusal, which the node takes for any other response.
-    let has_lost_refusal = matches!(decisions[..], [RestrictedByAgent | Undeclared, _, ..]);
-    let was_open = record.status.map_or(has_lost_response || has_lost_refusal, |it| it < 300)
-        || !visit.arrivals.is_empty();
     let versions = run.administration.in_force(record.visit.node, record.began, visit.ended);
+    // A node that withdraws access also aborts an agent's refusal, like any other response.
+    let has_lost_refusal = versions.iter().enumerate().any(|(index, old)| {
+        let mut later = versions[index + 1..].iter();
+        decisions[index] == RestrictedByAgent
+            && later.any(|new| new.policy.node_withdraws(&old.policy, site, &record.visit))
+    });
+    let has_arrived = !visit.arrivals.is_empty();
+    let was_open =
+        has_arrived || record.status.map_or(has_lost_response || has_lost_refusal, |it| it < 300);
     let has_changed = !is_admitted && was_open && (lasts || !record.is_complete)
         || versions.iter().any(has_moved);
     let lately = earlier(record.began, REGISTRATION);
     let mut recent = run.administration.in_force(record.visit.node, lately, record.began).iter();
     let is_registering =
         recent.any(|version| !version.policy.is_published(site)) && !path.has_route(run);
-    let has_arrived = !visit.arrivals.is_empty();
     let fault = if record.visit.kind == VisitKind::Datagram {
         // A datagram has no connection to its node, and joins a flow that may be much older.
         path.excuse(run, None).or_else(|| path.nearby_fault(run))

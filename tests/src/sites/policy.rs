@@ -184,22 +184,29 @@ impl Policy {
         site == Site::Wiki && self.has_route && visit.path.starts_with("/api")
     }
 
-    /// Returns whether the policy requires credentials that an `earlier` one did not verify.
-    pub fn requires_more_than(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
+    /// Returns whether a node withdraws the access that it has granted to a visit under an
+    /// `earlier` policy.
+    pub fn node_withdraws(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
+        use Decision::{Closed, Private, Restricted};
         let new = self.credentials(site, visit);
         let old = earlier.credentials(site, visit);
         new.token && !old.token
             || new.declaration && !old.declaration
             || new.password.is_some() && old.password.is_none()
-            || new.agent_password.is_some() && old.agent_password.is_none()
+            || matches!(self.decide(Some(site), visit), Closed | Private | Restricted)
     }
 
-    /// Returns whether the policy withdraws the agent's declaration by which an `earlier` one has
-    /// admitted a visit. A rule that was added since then has never checked that visit.
-    pub fn withdraws_declaration(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
-        earlier.credentials(site, visit).declaration
-            && self.credentials(site, visit).agent_password.is_none()
-            && !site.is_declared()
+    /// Returns whether a node or the agent withdraws the access that a visit had under an `earlier`
+    /// policy.
+    pub fn withdraws(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
+        let new = self.credentials(site, visit);
+        let old = earlier.credentials(site, visit);
+        // A rule that was added since has never checked a visit that the declaration has admitted.
+        let loses_declaration =
+            old.declaration && new.agent_password.is_none() && !site.is_declared();
+        self.node_withdraws(earlier, site, visit)
+            || new.agent_password.is_some() && old.agent_password.is_none()
+            || loses_declaration
     }
 
     fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
