@@ -267,9 +267,8 @@ fn sandbox_settings(service: &Service) -> String {
     // Without this capability, root cannot enter another user's directory.
     let files = if account.id == 0 { " CAP_DAC_OVERRIDE" } else { "" };
     let mut lines = vec![String::new(), format!("User={}", account.name.replace('%', "%%"))];
-    if record.is_agent() {
-        lines.push(format!("RuntimeDirectory={}\nRuntimeDirectoryPreserve=restart", service.name));
-    }
+    // The directory of the status file.
+    lines.push(format!("RuntimeDirectory={}\nRuntimeDirectoryPreserve=restart", service.name));
     lines.extend(listens.then(|| format!("AmbientCapabilities={bind}")));
     lines.push(format!("CapabilityBoundingSet={}", [bind, files].concat().trim()));
     let mut writable: Vec<_> = requirements.writable.iter().collect();

@@ -1,16 +1,14 @@
-//! `pico service`, with a temporary root and stubs of the managers' programs (`spec/service.md`).
+//! What `pico service` validates, writes and asks of the service manager.
 
-use super::profiles::{sample_invite, with_sample};
-use super::{Machine, Run};
-use pico_sim::e2e::{
-    Process, Runtime, Server, Service, reserved_address, skip_without, until, until_slowly,
-};
+use super::super::Run;
+use super::super::profiles::sample_invite;
+use super::{Host, SPECIAL, SYSTEM_UNITS, USER_UNITS, value};
+use pico_sim::e2e::{Runtime, skip_without};
 use serde_json::{Value, json};
-use std::net::TcpListener;
+use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use std::{fs, io};
 
 pico_sim::once!(
     an_agent_is_installed_listed_and_removed_as_a_user_service,
@@ -28,7 +26,6 @@ pico_sim::once!(
     failures_of_the_manager_are_reported,
     sudo_uses_the_account_and_the_login_of_its_user,
     dry_run_prints_the_steps_of_every_manager_and_changes_nothing,
-    a_supervised_agent_keeps_its_password_and_drains,
     #[ignore = "slow"]
     no_installation_drops_a_restriction_unless_asked,
     a_service_of_an_older_version_keeps_its_password,
@@ -38,105 +35,11 @@ pico_sim::once!(
     a_service_depends_only_on_directories_that_it_uses,
     login_and_logout_name_the_affected_services,
     an_endpoint_that_the_token_does_not_cover_causes_a_warning,
-    a_new_token_does_not_rename_a_service,
-    status_follows_the_endpoints_of_a_supervised_agent,
-    status_shows_a_rejected_configuration_before_and_after_a_restart,
-    installation_names_a_port_that_is_in_use,
-    a_service_stops_although_a_response_never_ends,
-    an_agent_service_reloads_on_request,
     launchd_warns_about_what_macos_denies,
-    a_variable_replaces_the_system_proxy,
     commands_find_the_configuration_of_the_installed_server,
+    a_variable_replaces_the_system_proxy,
     commands_for_root_name_this_program,
 );
-
-const USER_UNITS: &str = "home/.config/systemd/user";
-const SYSTEM_UNITS: &str = "root/etc/systemd/system";
-const SPECIAL: &str = "a b%h $HOME & <c> \"d\" 'e' \\f";
-
-/// A machine on which a user is logged in, and on which `PATH` has no real service manager.
-struct Host(Machine);
-
-impl Host {
-    fn new(on: &'static Runtime, name: &str) -> Self {
-        let host = Self(with_sample(on, &format!("service-{name}")));
-        fs::create_dir(host.0.path("bin")).unwrap();
-        for program in ["systemctl", "loginctl", "launchctl", "getent", "journalctl"] {
-            link_stub(&host.0.path("bin").join(program));
-        }
-        symlink("/bin/mkdir", host.0.path("bin/mkdir")).unwrap();
-        host.write("bin/systemctl.out", "ActiveState=active\n");
-        host.write("bin/launchctl.out", "\tstate = running\n");
-        host
-    }
-
-    /// Returns `pico service` with space-separated arguments, for systemd unless they name launchd.
-    fn command(&self, arguments: &str) -> Command {
-        let (verb, rest) = arguments.split_once(' ').unwrap_or((arguments, ""));
-        let mut command = self.0.command(&format!("service {verb} --root"));
-        command.arg(self.0.path("root"));
-        command.args((!rest.contains("--manager")).then_some("--manager=systemd"));
-        command.args(rest.split_whitespace()).env_clear().env("USER", "tester");
-        for (name, path) in [("PATH", "bin"), ("HOME", "home"), ("PICO_CONFIG_DIR", "config")] {
-            command.env(name, self.0.path(path));
-        }
-        command
-    }
-
-    fn run(&self, arguments: &str) -> Run {
-        Run::of(&mut self.command(arguments), "")
-    }
-
-    fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.0.path(file)).unwrap()
-    }
-
-    fn write(&self, file: &str, text: &str) {
-        fs::create_dir_all(self.0.path(file).parent().unwrap()).unwrap();
-        fs::write(self.0.path(file), text).unwrap();
-    }
-
-    /// Returns the verbs of the calls that have changed something since the last use.
-    fn changes(&self) -> Vec<String> {
-        let calls = fs::read_to_string(self.0.path("bin/calls")).unwrap_or_default();
-        self.write("bin/calls", "");
-        let verbs =
-            calls.lines().filter_map(|it| it.split(' ').skip(1).find(|it| !it.starts_with('-')));
-        verbs.filter(|it| !["show", "print", "passwd"].contains(it)).map(String::from).collect()
-    }
-
-    #[track_caller]
-    fn assert_untouched(&self) {
-        assert!(!self.0.path("root").exists() && !self.0.path("home").exists());
-        assert_eq!(self.changes(), [""; 0]);
-    }
-
-    /// Checks a unit with systemd's own parser, and returns its text.
-    fn verified(&self, units: &str, name: &str) -> String {
-        let file = format!("{units}/{name}.service");
-        let mut verify = Command::new("systemd-analyze");
-        match verify.args(["verify", "--man=no"]).arg(self.0.path(&file)).output() {
-            Ok(output) => {
-                // Other units of this machine may have warnings, and old versions lack some keys.
-                let messages = String::from_utf8_lossy(&output.stderr);
-                let mut own = messages.lines().filter(|line| line.contains(name));
-                assert!(own.all(|line| line.contains("Unknown key")), "{messages}");
-            }
-            Err(_) => skip_without("systemd-analyze"),
-        }
-        self.read(&file)
-    }
-}
-
-/// Makes `path` a program that records its calls.
-pub(super) fn link_stub(path: &Path) {
-    symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("command/setup/stub.sh"), path).unwrap();
-}
-
-#[track_caller]
-fn value<'a>(unit: &'a str, key: &str) -> &'a str {
-    unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap()
-}
 
 fn an_agent_is_installed_listed_and_removed_as_a_user_service(on: &'static Runtime) {
     let host = Host::new(on, "user");
@@ -184,7 +87,8 @@ fn the_server_of_init_gets_the_sandbox_of_the_packaged_unit(on: &'static Runtime
     assert!(value(&unit, "ExecStart").contains(host.0.path("pico.yaml").to_str().unwrap()));
     assert!(value(&unit, "ReadWritePaths").contains(host.0.path("state").to_str().unwrap()));
     assert_eq!(host.0.mode("state"), 0o700);
-    let packaged = include_str!("../../../../docs/deploy/systemd/pico-server.service");
+    assert_eq!(value(&unit, "RuntimeDirectory"), "pico-server", "the status file needs it");
+    let packaged = include_str!("../../../../../docs/deploy/systemd/pico-server.service");
     let different = "# Desc Documentation User Environment ExecStart State Capability ProtectHome \
         PrivateTmp";
     for line in packaged.lines() {
@@ -333,7 +237,7 @@ fn foreign_units_are_never_changed(on: &'static Runtime) {
     host.run("uninstall own").refused("not written by pico service");
     assert_eq!(host.read(&own), "[Service]\n");
 
-    let packaged = include_str!("../../../../docs/deploy/systemd/pico-agent.service");
+    let packaged = include_str!("../../../../../docs/deploy/systemd/pico-agent.service");
     host.write("root/usr/lib/systemd/system/pico-agent.service", packaged);
     host.write("agent.yaml", "listeners: [{ endpoint: alice, addr: 3000 }]\n");
     host.run("install --system --dry-run --config agent.yaml").ok();
@@ -657,152 +561,6 @@ fn an_endpoint_that_the_token_does_not_cover_causes_a_warning(on: &'static Runti
     }
 }
 
-fn a_new_token_does_not_rename_a_service(on: &'static Runtime) {
-    let host = Host::new(on, "renamed");
-    let server = Server::start(on, &["--workers", "1"]);
-    let service = Service::start("vault");
-    let log_in = |pattern: &str| {
-        let claims = serde_json::json!({ "sub": "alice", "endpoints": [pattern] });
-        let key = pico_core::gossip::Key::new([1; 32]);
-        host.write("token", &pico_io::auth::token::sign(&key, &claims).unwrap());
-        host.0.run(&format!("login --url http://{} --token-file token", server.upstream))
-    };
-    log_in("*").ok();
-    let install =
-        format!("install --manager launchd --system http {} --name vault", service.target());
-    host.run(&install).ok();
-    assert!(log_in("alice-*").err.contains("warning"));
-    host.run(&format!("{install} --replace")).refused("alice-vault");
-
-    let directory = host.0.path("root/Library/Application Support/Pico/services/pico-vault");
-    let supervisor =
-        Process::start("supervisor", on.command().args(["service", "run"]).arg(directory));
-    until("the old name to be served", || {
-        server.client().call("GET", "/", "vault", "").status == 200
-    });
-    supervisor.terminate();
-    assert!(supervisor.wait().status.success());
-}
-
-/// Installs a command for launchd as the service `it`, and starts the process that launchd would.
-fn supervise(host: &Host, on: &'static Runtime, arguments: &str) -> Process {
-    host.run(&format!("install --manager launchd --system --service-name it {arguments}")).ok();
-    let directory = host.0.path("root/Library/Application Support/Pico/services/pico-it");
-    Process::start("supervisor", on.command().args(["service", "run"]).arg(directory))
-}
-
-fn status_follows_the_endpoints_of_a_supervised_agent(on: &'static Runtime) {
-    let host = Host::new(on, "status");
-    let server =
-        Server::start(on, &["--workers", "1", "--proxy.public-url", "https://*.example.com"]);
-    let app = reserved_address();
-    let command =
-        format!("http {app} --name shop --basic-auth a:b --connect.url http://{}", server.upstream);
-    let _supervisor = supervise(&host, on, &command);
-    let shows = |words: &[&str]| {
-        let out = host.run("status it --manager launchd").ok();
-        words.iter().all(|word| out.contains(word))
-    };
-    until("the endpoint to be online", || {
-        shows(&[" online", "https://shop.example.com", "password"])
-    });
-    assert!(shows(&["running, service down", "nothing accepts connections"]));
-    let _app = TcpListener::bind(app).unwrap();
-    assert!(!shows(&["down"]));
-    drop(server);
-    until("the endpoint to be offline", || shows(&["running, offline", "offline: 127."]));
-    let all: Value =
-        serde_json::from_str(&host.run("status --json --manager launchd").ok()).unwrap();
-    assert_eq!([&all[0]["state"], &all[0]["endpoints"][0]["status"]], ["running", "offline"]);
-}
-
-fn status_shows_a_rejected_configuration_before_and_after_a_restart(on: &'static Runtime) {
-    let host = Host::new(on, "rejected");
-    let server = Server::start(on, &["--workers", "1"]);
-    let valid = format!(
-        "connect.url: http://{}\nlisteners: [{{ endpoint: a, addr: 9 }}]\n",
-        server.upstream
-    );
-    host.write("agent.yaml", &valid);
-    let supervisor = supervise(&host, on, "agent start --watch --config agent.yaml");
-    let status = || host.run("status it --manager launchd").out;
-    until_slowly("the endpoint", || status().contains(" online"));
-    host.write("agent.yaml", &format!("{valid}unknown: 1\n"));
-    until_slowly("the error", || status().contains("agent.yaml:3"));
-    assert!(status().contains(" online"));
-
-    supervisor.terminate();
-    supervisor.wait();
-    let directory = host.0.path("root/Library/Application Support/Pico/services/pico-it");
-    let _supervisor =
-        Process::start("supervisor", on.command().args(["service", "run"]).arg(directory));
-    until_slowly("the failed start", || {
-        let status = status();
-        status.contains("agent.yaml:3") && !status.contains("Endpoint")
-    });
-}
-
-fn installation_names_a_port_that_is_in_use(on: &'static Runtime) {
-    let host = Host::new(on, "busy");
-    let squatter = TcpListener::bind("127.0.0.1:0").unwrap();
-    let busy = squatter.local_addr().unwrap();
-    let others = ["upstream", "admin", "gossip"].map(|it| format!("{it}.bind-addr: 127.0.0.1:0\n"));
-    host.write("pico.yaml", &format!("proxy.bind-addr: {busy}\n{}", others.concat()));
-    // The manager's stub starts nothing, so the test runs the server, and dates its report ahead.
-    let mut server = host.0.command("server --config pico.yaml");
-    Run::of(server.env("PICO_DAEMON_STATUS_FILE", host.0.path("status.json")), "");
-    let mut report: Value = serde_json::from_str(&host.read("status.json")).unwrap();
-    report["started_ms"] = u64::MAX.into();
-    host.run("install --user --config pico.yaml").ok();
-    host.write("home/.config/pico/services/pico-server/private/status.json", &report.to_string());
-    host.write("bin/systemctl.out", "ActiveState=inactive\n");
-    let run = host.run("install --user --config pico.yaml");
-    assert!(run.code == Some(1) && run.err.contains(&busy.port().to_string()), "{run:?}");
-}
-
-/// With the default of a minute, the wait for the exit would time out.
-fn a_service_stops_although_a_response_never_ends(on: &'static Runtime) {
-    let host = Host::new(on, "grace");
-    let (server, service) = (Server::start(on, &["--workers", "1"]), Service::start("shop"));
-    let command =
-        format!("http {} --name shop --connect.url http://{}", service.target(), server.upstream);
-    let supervisor = supervise(&host, on, &command);
-    until("the endpoint", || server.client().call("GET", "/", "shop", "").status == 200);
-    let mut client = server.client();
-    client.head("GET", "/events", "shop", "");
-    assert_eq!(client.response_head().word(1), "200");
-    supervisor.terminate();
-    assert!(supervisor.wait().status.success());
-    assert!(host.run("logs --manager launchd").ok().contains("1 requests aborted"));
-}
-
-fn an_agent_service_reloads_on_request(on: &'static Runtime) {
-    let host = Host::new(on, "reload");
-    let (server, service) = (Server::start(on, &["--workers", "1"]), Service::start("shop"));
-    let write = |endpoint: &str| {
-        let (url, addr) = (&server.upstream, service.target());
-        let text = format!(
-            "connect.url: http://{url}\nlisteners: [{{ endpoint: {endpoint}, addr: '{addr}' }}]"
-        );
-        host.write("agent.yaml", &text);
-    };
-    let is_online = |endpoint| server.client().call("GET", "/", endpoint, "").status == 200;
-    write("one");
-    let unit = host.run("install --user --dry-run --config agent.yaml").ok();
-    assert!(unit.contains("ExecReload=/bin/kill -HUP"), "{unit}");
-    let mut command = host.0.command("agent start --config agent.yaml");
-    let agent =
-        Process::start("agent", command.env("PICO_DAEMON_STATUS_FILE", host.0.path("status")));
-    until("the first endpoint", || is_online("one"));
-    write("two");
-    agent.hang_up();
-    until("the second endpoint", || is_online("two"));
-    until("the status", || {
-        let status = fs::read_to_string(host.0.path("status")).unwrap_or_default();
-        status.contains("\"two\"") && !status.contains("\"one\"")
-    });
-}
-
 fn launchd_warns_about_what_macos_denies(on: &'static Runtime) {
     let host = Host::new(on, "macos");
     host.write("home/Documents/site/index.html", "");
@@ -857,37 +615,4 @@ fn commands_for_root_name_this_program(on: &'static Runtime) {
     for (out, verb) in [(init, "service install"), (installed, "service logs")] {
         assert!(out.lines().any(|line| line.contains(&program) && line.contains(verb)), "{out}");
     }
-}
-
-/// Runs the process that launchd starts. A Windows service differs only in how it is stopped.
-fn a_supervised_agent_keeps_its_password_and_drains(on: &'static Runtime) {
-    let host = Host::new(on, "supervised");
-    let (server, service) = (Server::start(on, &["--workers", "1"]), Service::start("shop"));
-    host.run(&format!(
-        "install --manager launchd --system http {} --name shop --basic-auth a:b --connect.url \
-         http://{}",
-        service.target(),
-        server.upstream
-    ))
-    .ok();
-    let directory = "root/Library/Application Support/Pico/services/pico-shop";
-    let log = format!("{directory}/private/pico.log");
-    fs::File::create(host.0.path(&log)).unwrap().set_len(10 << 20).unwrap();
-    let mut command = on.command();
-    let supervisor =
-        Process::start("supervisor", command.args(["service", "run"]).arg(host.0.path(directory)));
-    let is_online = || server.client().call("GET", "/", "shop", "").status == 401;
-    until("the password to be required", is_online);
-
-    let mut client = server.client();
-    client.head("GET", "/events", "shop", "authorization: Basic YTpi\r\n");
-    let head = client.response_head();
-    assert_eq!(head.word(1), "200");
-    supervisor.terminate();
-    let text = || fs::read_to_string(host.0.path(&log)).unwrap_or_default();
-    until("the drain to start", || text().contains("Stopping"));
-    service.release();
-    io::copy(&mut client.body(&head, "GET"), &mut io::sink()).unwrap();
-    assert!(supervisor.wait().status.success());
-    assert_eq!(fs::metadata(host.0.path(&format!("{log}.1"))).unwrap().len(), 10 << 20);
 }
