@@ -14,6 +14,21 @@ pub(crate) fn error_response(reason: Reason, request_id: &str) -> Reply {
     error_with_message(reason, default_error_message(&reason), request_id)
 }
 
+/// Builds the error response to an agent's handshake.
+pub(crate) fn registration_error(reason: Reason) -> Reply {
+    let mut reply = error_response(reason, "");
+    if let Some((name, value)) = registration_header(reason) {
+        reply.0.fields.set(name.as_bytes(), value.as_bytes());
+    }
+    reply
+}
+
+/// Returns the header in which an error for an agent differs from that for a client. An agent need
+/// not wait for a draining node, because its next attempt can reach another node.
+pub(crate) fn registration_header(reason: Reason) -> Option<(&'static str, String)> {
+    (reason == Reason::Draining).then(|| ("retry-after", "0".into()))
+}
+
 /// Returns the default error message for `reason`. The message for a 401 mentions only tokens,
 /// because callers that check a password use [`PASSWORD_REQUIRED_MESSAGE`] instead.
 pub(crate) fn default_error_message(reason: &Reason) -> &dyn Display {
@@ -33,8 +48,7 @@ pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: 
     let mut fields = Fields::with_capacity(4, 128);
     fields.push(b"content-type", b"application/json");
     if matches!(codes.status, 429 | 503) {
-        // A draining node is no reason to wait, because the next attempt can reach another node.
-        fields.push(b"retry-after", if reason == Reason::Draining { b"0" } else { b"1" });
+        fields.push(b"retry-after", b"1");
     }
     if reason == Reason::UpgradeRequired {
         fields.push(b"upgrade", b"websocket");

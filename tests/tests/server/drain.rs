@@ -186,6 +186,7 @@ fn new_tunnel_is_refused_during_a_drain() {
     rig.receive(late, ask.as_bytes());
     let text = rig.text(late);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"draining\""), "{text}");
+    assert!(text.contains("retry-after: 0\r\n"), "{text}");
 }
 
 #[test]

@@ -519,4 +519,5 @@ fn client_gets_503_draining_when_the_only_serving_node_drains() {
     c.await_reconnect();
     let text = c.text(client);
     assert!(text.starts_with("HTTP/1.1 503 ") && text.contains("\"draining\""), "{text}");
+    assert!(text.contains("retry-after: 1\r\n"), "{text}");
 }

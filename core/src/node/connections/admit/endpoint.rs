@@ -18,6 +18,8 @@ pub(in crate::node) enum Refusal {
     /// The response has the reason's usual message.
     Plain(Reason),
     WithMessage(Reason, &'static str),
+    /// The request is an agent's handshake.
+    Registration(Reason),
     Quota(Limit),
     /// The request lacks the password or login of the endpoint's rule, which the log names.
     ByRule(RuleRejection),

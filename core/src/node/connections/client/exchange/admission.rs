@@ -349,7 +349,7 @@ impl Exchange {
                 Some(SuspendedRequest::Local(LocalRequest::Register(agent))),
                 Decision::TimedOut(_),
             ) => {
-                self.refuse_registration(client, *agent, Refusal::Plain(Reason::Overloaded));
+                self.refuse_registration(client, *agent, Refusal::Registration(Reason::Overloaded));
             }
             (_, Decision::TimedOut(_)) => self.refuse(client, Reason::Overloaded),
             (

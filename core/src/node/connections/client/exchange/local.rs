@@ -51,6 +51,11 @@ impl Exchange {
         match refusal {
             Refusal::Plain(reason) => self.refuse(client, reason),
             Refusal::WithMessage(reason, why) => self.refuse_with_message(client, reason, &why),
+            Refusal::Registration(reason) => {
+                let why = local_response::default_error_message(&reason);
+                let hint = local_response::registration_header(reason);
+                self.refuse_with_header(client, (reason, why), hint);
+            }
             Refusal::Quota(limit) => {
                 self.set_refused_by(limit.key().into());
                 self.refuse_with_message(client, Reason::QuotaExceeded, &limit);

@@ -43,7 +43,7 @@ impl Exchange {
             }
             Err(reason) => {
                 self.open_refused_call(client, end, record);
-                LocalRequest::Refuse(Refusal::Plain(reason))
+                LocalRequest::Refuse(Refusal::Registration(reason))
             }
         };
         self.charge_rate_limit(client, &head.fields, own);
@@ -72,7 +72,7 @@ impl Exchange {
         let token = agent.token.clone().ok().flatten();
         match access {
             Ok(_) if client.is_draining => {
-                self.refuse_registration(client, agent, Refusal::Plain(Reason::Draining));
+                self.refuse_registration(client, agent, Refusal::Registration(Reason::Draining));
             }
             Ok(access) => {
                 self.registration = Some(Box::new(AdmittedRegistration {
@@ -82,7 +82,7 @@ impl Exchange {
             }
             Err(reason) => {
                 client.actions.extend(agent.admitted.refusal_report(token.as_ref(), reason));
-                self.refuse_registration(client, agent, Refusal::Plain(reason));
+                self.refuse_registration(client, agent, Refusal::Registration(reason));
             }
         }
     }

@@ -207,7 +207,7 @@ impl AgentConnection {
     fn refuse(&mut self, now: Instant, reason: Reason) {
         let event =
             LogEvent::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
-        self.refuse_with(now, local_response::error_response(reason, ""), event);
+        self.refuse_with(now, local_response::registration_error(reason), event);
     }
 
     /// Refuses an agent's handshake, and logs the endpoint and the token's subject, which may be
@@ -225,7 +225,7 @@ impl AgentConnection {
         let subject = subject.into();
         let peer = self.peer;
         let event = LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
-        self.refuse_with(now, local_response::error_response(reason, ""), event);
+        self.refuse_with(now, local_response::registration_error(reason), event);
     }
 
     /// Refuses an authorized agent with a response that makes the agent retry.
