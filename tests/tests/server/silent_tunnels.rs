@@ -1,11 +1,12 @@
 //! Tunnels and links that may be dead receive no calls until they have answered a ping. A tunnel may
 //! be dead if its endpoint has a new tunnel, or if it has gone silent.
 
-use crate::server::kit::stream_events::{POST, status};
+use crate::server::kit::stream_events::{GET, POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::host::{Host as _, Port};
 use pico_core::id::InstanceId;
-use pico_core::{Machine as _, tunnel};
+use pico_core::rpc::{Reset, StreamEvent};
+use pico_core::{Machine as _, Reason, tunnel};
 use std::time::Duration;
 
 /// Creates a cluster in which node 0's only route leads to a tunnel on node 1, and returns it with
@@ -82,6 +83,29 @@ pub(super) fn run_for(rig: &mut Rig, span: Duration, running: &mut [&mut Agent])
             agent.pump(rig);
         }
         rig.pass(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn failed_second_attempt_uses_up_the_retry_unless_it_was_refused() {
+    for (reason, started) in [(Reason::ServiceReset, true), (Reason::ServiceUnreachable, false)] {
+        let mut rig = Rig::new(1);
+        let mut slow = Agent::online(&mut rig, 0, "a");
+        let client = rig.ask(0, GET);
+        let (first, _) = slow.called(&mut rig);
+        let mut other = Agent::online(&mut rig, 0, "a");
+        run_for(&mut rig, Duration::from_secs(3), &mut [&mut other]);
+        let (second, _) = other.called(&mut rig);
+        other.say(&mut rig, second, StreamEvent::Reset(Reset { reason, started }));
+        let mut third = Agent::online(&mut rig, 0, "a");
+        let lost = Reset { reason: Reason::ServiceReset, started: true };
+        slow.say(&mut rig, first, StreamEvent::Reset(lost));
+        let retries = [&mut slow, &mut other, &mut third].map(|agent| {
+            agent.pump(&mut rig);
+            agent.called.len()
+        });
+        assert_eq!(retries.iter().sum::<usize>(), usize::from(!started), "{reason:?}");
+        assert_eq!(rig.text(client).starts_with("HTTP/1.1 502 "), started, "{reason:?}");
     }
 }
 

@@ -114,6 +114,11 @@ pub(in crate::node) trait Connection {
         None
     }
 
+    /// Like [`call`](Self::call), for a change that causes no action.
+    fn call_mut(&mut self, _serial: u64) -> Option<&mut Call> {
+        None
+    }
+
     /// Passes each call in flight that arrived on this connection to `visit`.
     fn visit_calls(&mut self, _visit: &mut dyn FnMut(&mut Call)) {}
 

@@ -376,6 +376,12 @@ impl Worker {
         let call = match self.router.arbitrate(attempt, event) {
             Delivery::Deliver(call) => return Some(call),
             Delivery::Discard => return None,
+            Delivery::SecondLost(call) => {
+                self.conns.with_connection(&self.io, call.conn, |caller, _| {
+                    caller.call_mut(call.serial).map(Call::count_lost_attempt)
+                });
+                return None;
+            }
             Delivery::FirstWins(call) => call,
             Delivery::SecondWins(call, result) => {
                 if self.notify_routed(call, Some(result)) {

@@ -62,10 +62,16 @@ impl Call {
         }
         self.stats.record_attempt_reset(now, Reason::HeartbeatTimeout);
         self.cancel(Reason::Canceled, out);
-        self.may_have_reached_service = true;
-        self.retried_after_loss = true;
+        self.count_lost_attempt();
         self.stage = Stage::Routing(None);
         true
+    }
+
+    /// Records that one of two concurrent attempts has ended, and may have reached a service. That
+    /// attempt uses up the call's retry.
+    pub(crate) const fn count_lost_attempt(&mut self) {
+        self.may_have_reached_service = true;
+        self.retried_after_loss = true;
     }
 }
 

@@ -459,6 +459,11 @@ impl Connection for Http2Connection {
         self.streams.get(&stream_of(serial))?.call(serial)
     }
 
+    fn call_mut(&mut self, serial: u64) -> Option<&mut Call> {
+        self.call(serial)?;
+        self.streams.get_mut(&stream_of(serial))?.call_mut()
+    }
+
     fn inspect_calls(&self, inspect: &mut dyn FnMut(u64, &Call)) {
         self.streams.values().for_each(|exchange| exchange.inspect_call(inspect));
     }

@@ -12,6 +12,11 @@ macro_rules! delegate_to_exchange {
             self.exchange.call(serial)
         }
 
+        fn call_mut(&mut self, serial: u64) -> Option<&mut Call> {
+            self.exchange.call(serial)?;
+            self.exchange.call_mut()
+        }
+
         fn inspect_calls(&self, inspect: &mut dyn FnMut(u64, &Call)) {
             self.exchange.inspect_call(inspect);
         }

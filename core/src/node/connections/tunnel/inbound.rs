@@ -573,6 +573,10 @@ impl Connection for InboundLink {
 
     fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
         self.calls.values_mut().for_each(|call| visit(call));
+    fn call_mut(&mut self, serial: u64) -> Option<&mut Call> {
+        self.calls.get_mut(StreamId(serial)).map(|call| &mut **call)
+    }
+
     }
 
     fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {

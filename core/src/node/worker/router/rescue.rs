@@ -62,6 +62,8 @@ pub(in crate::node::worker) enum Delivery {
     /// Deliver the event to this call.
     Deliver(CallId),
     Discard,
+    /// Discard the event, and tell the call that its second attempt may have reached a service.
+    SecondLost(CallId),
     /// Cancel the call's second attempt with [`Router::finish_race`], and deliver the event.
     FirstWins(CallId),
     /// Move the call to its second attempt, and report that with [`Router::complete_move`].
@@ -146,7 +148,8 @@ impl Router {
             Outcome::Discard => Delivery::Discard,
             Outcome::SecondFailed(target, load_tag) => {
                 self.loads.release(target, load_tag);
-                Delivery::Discard
+                let has_started = matches!(event, StreamEvent::Reset(reset) if reset.started);
+                if has_started { Delivery::SecondLost(call) } else { Delivery::Discard }
             }
             Outcome::FirstWins => Delivery::FirstWins(call),
             Outcome::SecondWins(result) => Delivery::SecondWins(call, result),
