@@ -160,10 +160,12 @@ fn leaving_node_answers_gossip_syncs_until_a_peer_acknowledges_its_departure() {
         let text = rig.text(at);
         assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
     }
+    let late = begin(&mut rig);
     acknowledge(&mut rig, 7, there);
     for worker in 0..2 {
         assert!(rig.unlistened.contains(&(worker, Port::Gossip)), "the node has left the cluster");
     }
+    assert!(rig.closed.contains(&late), "the peer must not wait for a response that cannot come");
     rig.pass(Limits::default().linger_timeout);
     assert!(rig.is_done());
 }

@@ -31,6 +31,7 @@ pub(super) struct ServerHandshake {
     query: Option<Box<(PeerQuery, BytesMut)>>,
     /// The deadline for answering a query. Set only on connections that have sent one.
     deadline: Option<Instant>,
+    has_replied: bool,
     accepted_at: Instant,
     /// The limits of the handshake, and of the tunnel that it opens.
     pub(super) limits: Arc<Limits>,
@@ -60,7 +61,14 @@ impl ServerHandshake {
 
     /// Creates the handshake from the HTTP state machine of an existing connection.
     pub(super) fn from_http(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
-        Self { http: Box::new(http), query: None, deadline: None, accepted_at: now, limits }
+        Self {
+            http: Box::new(http),
+            query: None,
+            deadline: None,
+            has_replied: false,
+            accepted_at: now,
+            limits,
+        }
     }
 
     /// If no request is in progress, reports the connection as inactive since it was accepted. That
@@ -73,6 +81,11 @@ impl ServerHandshake {
     /// been answered.
     pub(super) const fn has_query(&self) -> bool {
         self.deadline.is_some()
+    }
+
+    /// Returns whether another node waits for the response to a query.
+    pub(super) const fn has_unanswered_query(&self) -> bool {
+        self.has_query() && !self.has_replied
     }
 
     /// Sets the wall-clock time.
@@ -148,6 +161,7 @@ impl ServerHandshake {
 
     /// Sends a response with `Connection: close`, and then closes the connection.
     pub(super) fn reply(&mut self, now: Instant, (head, bytes): Reply) {
+        self.has_replied = true;
         self.http.handle(now, http1::Input::Last);
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });

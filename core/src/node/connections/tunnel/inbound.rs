@@ -546,7 +546,13 @@ impl Connection for InboundLink {
             (ShutdownStep::FinishCalls | ShutdownStep::CloseTunnels, _) => {
                 self.admission.mark_draining();
             }
-            // Queries are answered until the cluster has learned that this node has left.
+            // Queries are answered until the cluster has learned that this node has left. The
+            // control plane has then stopped, so both nodes would wait for a timeout.
+            (ShutdownStep::Leave, Stage::Opening(handshake))
+                if handshake.has_unanswered_query() =>
+            {
+                self.close(now);
+            }
             (ShutdownStep::Leave, Stage::Opening(handshake)) => handshake.close(now),
             (ShutdownStep::Announce | ShutdownStep::Leave, _) => {}
         }
@@ -567,16 +573,16 @@ impl Connection for InboundLink {
         self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
+    fn call_mut(&mut self, serial: u64) -> Option<&mut Call> {
+        self.calls.get_mut(StreamId(serial)).map(|call| &mut **call)
+    }
+
     fn inspect_calls(&self, inspect: &mut dyn FnMut(u64, &Call)) {
         self.calls.iter().for_each(|(stream, call)| inspect(stream.0, call));
     }
 
     fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
         self.calls.values_mut().for_each(|call| visit(call));
-    fn call_mut(&mut self, serial: u64) -> Option<&mut Call> {
-        self.calls.get_mut(StreamId(serial)).map(|call| &mut **call)
-    }
-
     }
 
     fn on_callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {

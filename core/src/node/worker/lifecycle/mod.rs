@@ -184,12 +184,13 @@ impl Lifecycle {
         if let Phase::AwaitingCalls { since, .. } = self.phase {
             self.phase = Phase::DrainDelay { until: since, limit: since };
         }
-        if !matches!(self.phase, Phase::Serving | Phase::DrainDelay { .. } | Phase::Draining) {
+        let has_closed_ports = matches!(self.phase, Phase::Draining | Phase::Drained);
+        if !has_closed_ports && !matches!(self.phase, Phase::Serving | Phase::DrainDelay { .. }) {
             return Vec::new();
         }
         let steps = self.start_drain_delay(now);
         self.single_drain = Some(SingleDrain::new(now, self.config.grace_period));
-        if !self.config.is_drain_delay_set && self.phase != Phase::Draining {
+        if !self.config.is_drain_delay_set && !has_closed_ports {
             let until = now + single_drain::DRAIN_DELAY;
             self.phase = Phase::DrainDelay { until, limit: until };
         }

@@ -134,3 +134,15 @@ fn member_that_awaits_a_call_can_become_the_last_node() {
     lifecycle.start_single_drain(at(11));
     assert_ne!(lifecycle.close_single_ports(at(12)), []);
 }
+
+#[test]
+fn idle_worker_of_a_member_closes_like_a_single_server_once_the_node_is_the_last() {
+    let mut lifecycle = lifecycle();
+    lifecycle.start_drain_delay(at(0));
+    tick(&mut lifecycle, at(5));
+    lifecycle.on_listener_closed(Port::Proxy);
+    assert_eq!(lifecycle.advance(false, true), Some(Step::ReportIdle));
+    assert_eq!(lifecycle.start_single_drain(at(6)), []);
+    lifecycle.close_all(at(7));
+    assert_eq!(lifecycle.deadline(), Some(at(7) + single_drain::CLOSE_TIMEOUT));
+}
