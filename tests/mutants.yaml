@@ -1294,10 +1294,20 @@
   find: Some(rank) == earliest
   replace: Some(rank) >= earliest
   killed-by: { tests: [server::health] }
+- name: failed-second-attempt-leaves-the-retry
+  file: core/src/node/worker/router/rescue.rs
+  find: StreamEvent::Reset(reset) if reset.started
+  replace: StreamEvent::Reset(reset) if !reset.started
+  killed-by: { tests: [server::silent_tunnels] }
+- name: icmp-error-counts-as-one-failure
+  file: core/src/node/worker/router/outcome.rs
+  find: return self.end(AttemptOutcome::Unreachable, AttemptEnd::Other);
+  replace: return self.end(AttemptOutcome::Failure, AttemptEnd::Other);
+  killed-by: { tests: [server::tcp::udp] }
 - name: session-search-skips-a-leaving-node
   file: core/src/node/worker/router/usability.rs
-  find: self.path == Some(PeerHealth::Leaving) && !self.is_silent
-  replace: self.path == Some(PeerHealth::Leaving) && self.is_silent
+  find: "!is_refused && !is_silent"
+  replace: "!is_refused && is_silent"
   killed-by: { simulator: replay ../found/session-behind-a-leaving-node.yaml }
 - name: silent-upstream-keeps-its-rank
   file: core/src/node/worker/router/health.rs

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 31] = [
+const SLOW: [&str; 34] = [
     "abandoned-logins-during-a-drain.yaml",
     "agent-starts-beside-a-draining-node.yaml",
     "certificate-in-backoff-at-rest.yaml",
@@ -16,8 +16,10 @@ const SLOW: [&str; 31] = [
     "crash-dated-in-the-future.yaml",
     "cut-off-with-an-ejected-tunnel.yaml",
     "datagram-to-a-restarting-service.yaml",
+    "datagrams-to-a-dead-replica.yaml",
     "drain-beside-a-slowly-accepting-node.yaml",
     "exit-during-a-cluster-query.yaml",
+    "failed-second-attempt.yaml",
     "frozen-postgres-service.yaml",
     "join-by-an-outdated-summary.yaml",
     "left-before-the-last-peer-crashed.yaml",
@@ -29,6 +31,7 @@ const SLOW: [&str; 31] = [
     "own-objects-before-the-first-copy.yaml",
     "password-added-during-a-partition.yaml",
     "peer-returns-while-the-last-nodes-drain.yaml",
+    "query-to-a-node-that-exits.yaml",
     "read-after-an-interrupted-reunion.yaml",
     "refusal-dated-in-the-future.yaml",
     "refusal-during-a-change-of-rules.yaml",

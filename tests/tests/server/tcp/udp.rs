@@ -112,6 +112,26 @@ fn datagrams_are_sent_again_only_if_no_service_has_received_them() {
     }
 }
 
+#[test]
+fn one_icmp_error_sends_the_next_flows_to_another_replica() {
+    let mut rig = Rig::new(1);
+    rig.pass(Duration::from_mins(1));
+    let mut agents = [(); 2].map(|()| agent(&mut rig, "udp"));
+    flow(&mut rig);
+    for agent in &mut agents {
+        agent.pump(&mut rig);
+    }
+    agents.sort_by_key(|it| it.called.is_empty());
+    let [dead, healthy] = &mut agents;
+    let (stream, _) = dead.called(&mut rig);
+    dead.say(&mut rig, stream, accepted());
+    let icmp_error = Reset { reason: Reason::ConnectionLost, started: true };
+    dead.say(&mut rig, stream, StreamEvent::Reset(icmp_error));
+    (0..8).for_each(|_| _ = flow(&mut rig));
+    healthy.pump(&mut rig);
+    assert_eq!(healthy.called.len(), 8);
+}
+
 /// Starts a flow through a node's only agent, and exchanges datagrams until the flow is assured.
 fn visit(rig: &mut Rig, agent: &mut Agent) -> At {
     let client = flow(rig);

@@ -246,13 +246,12 @@ impl Health {
         let Some(attempt) = self.attempts.get_mut(&call) else { return };
         let before = attempt.stage;
         let endpoint = &attempt.endpoint;
-        let is_raw = || endpoint.protocol != Protocol::Http;
         let expects_data = || self.fast_failures.has_sent_data(endpoint);
         let outcome = match (&mut attempt.record_readers, event) {
             (Some(readers), StreamEvent::Data { bytes, .. }) => {
                 attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
             }
-            _ => attempt.stage.on_callee_event(event, is_raw, expects_data),
+            _ => attempt.stage.on_callee_event(event, endpoint.protocol, expects_data),
         };
         if attempt.stage.is_open_connection() && attempt.stage != before {
             if before == Stage::Requested {

@@ -100,12 +100,21 @@ impl Nodes {
     /// into account. Returns `None` if the node is not a known peer.
     pub(super) fn peer_health(&self, instance: InstanceId, now: Instant) -> Option<PeerHealth> {
         let peer = self.peers.get(&instance)?;
-        let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
         Some(match peer.standing {
             PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
-            PeerHealth::Alive if avoided => PeerHealth::Suspect,
+            PeerHealth::Alive if self.is_avoided(instance, now) => PeerHealth::Suspect,
             PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.standing,
         })
+    }
+
+    /// Returns `true` unless a link to the node has failed, or the node has announced that it
+    /// accepts no new calls. [`Self::peer_health`] hides both for a node that is shutting down.
+    pub(super) fn accepts_calls(&self, instance: InstanceId, now: Instant) -> bool {
+        !self.draining.contains(&instance) && !self.is_avoided(instance, now)
+    }
+
+    fn is_avoided(&self, instance: InstanceId, now: Instant) -> bool {
+        self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until)
     }
 
     pub(super) fn is_silent(&self, instance: InstanceId) -> bool {

@@ -5,7 +5,7 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::resume::record::ScanSummary;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::postgres;
-use crate::routing::AttemptOutcome;
+use crate::routing::{AttemptOutcome, Protocol};
 use bytes::BytesMut;
 use core::time::Duration;
 use http::StatusCode;
@@ -43,14 +43,14 @@ impl Stage {
     pub(super) fn on_callee_event(
         &mut self,
         event: &StreamEvent,
-        is_raw: impl FnOnce() -> bool,
+        protocol: Protocol,
         expects_data: impl FnOnce() -> bool,
     ) -> Outcome {
         let is_end =
             matches!(event, StreamEvent::Data { end: true, .. } | StreamEvent::Trailers(_));
         match (*self, event) {
             (Self::Requested, StreamEvent::Response { head, end }) => {
-                self.on_response(head, *end, is_raw)
+                self.on_response(head, *end, protocol)
             }
             (Self::Requested, StreamEvent::Reset(reset)) => {
                 (Some(verdict_of_reset(reset.reason)), Some(AttemptEnd::Other))
@@ -59,6 +59,10 @@ impl Stage {
                 self.end(AttemptOutcome::Unknown, AttemptEnd::Other)
             }
             (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
+                // An ICMP error is to a UDP flow what a refusal is to a TCP connection.
+                if protocol == Protocol::Udp {
+                    return self.end(AttemptOutcome::Unreachable, AttemptEnd::Other);
+                }
                 self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
             }
             // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
@@ -138,10 +142,10 @@ impl Stage {
         let bytes =
             summary.first_byte.into_iter().cycle().take(summary.payload_bytes.min(2)).collect();
         let data = StreamEvent::Data { bytes, end: summary.fin };
-        match self.on_callee_event(&data, || true, expects_data) {
+        match self.on_callee_event(&data, Protocol::Tcp, expects_data) {
             (None, None) if summary.reset => {
                 let reset = Reset { reason: Reason::ServiceReset, started: true };
-                self.on_callee_event(&StreamEvent::Reset(reset), || true, || true)
+                self.on_callee_event(&StreamEvent::Reset(reset), Protocol::Tcp, || true)
             }
             (verdict, end) => (verdict, end.or(summary.reset.then_some(AttemptEnd::FastFailure))),
         }
@@ -168,12 +172,7 @@ impl Stage {
         matches!(self, Self::Accepted { .. } | Self::Established)
     }
 
-    fn on_response(
-        &mut self,
-        head: &ResponseHead,
-        end: bool,
-        is_raw: impl FnOnce() -> bool,
-    ) -> Outcome {
+    fn on_response(&mut self, head: &ResponseHead, end: bool, protocol: Protocol) -> Outcome {
         let switches = head.status == StatusCode::SWITCHING_PROTOCOLS;
         // A gRPC call that fails at once has status 200, and its error code in the headers.
         let grpc = head.fields.get("grpc-status").filter(|code| *code != b"0");
@@ -185,7 +184,7 @@ impl Stage {
             (Some(AttemptOutcome::Failure), Some(AttemptEnd::Other))
         } else if head.status.is_client_error() || grpc.is_some() || switches && end {
             (Some(AttemptOutcome::Success), Some(AttemptEnd::FastFailure))
-        } else if switches && is_raw() {
+        } else if switches && protocol != Protocol::Http {
             *self = Self::Accepted { client_ended: false };
             (None, None)
         } else {

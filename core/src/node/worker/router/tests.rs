@@ -211,6 +211,24 @@ fn search_that_finds_no_session_balances_across_the_targets_that_it_has_asked() 
 }
 
 #[test]
+fn search_asks_a_leaving_node_only_while_that_node_accepts_calls() {
+    let endpoint = key(Protocol::Udp);
+    for fault in PATH_FAULTS.map(Some).into_iter().chain([None]) {
+        let mut router = router(&endpoint, &[FIRST, SECOND], fault);
+        let mut peers = peers([1, 2]);
+        peers.get_mut(&InstanceId(1)).unwrap().standing = crate::routing::PeerHealth::Leaving;
+        router.set_peers(Arc::new(peers));
+        let mut pending = call(&endpoint);
+        SessionSearch { tunnel_index: 0 }.write_header(&mut pending.head.fields);
+        let refused_at = [FailedAttempt { place: SECOND, failure: Failure::Lost }].into();
+        let attempt = Attempt { refused_at, ..Attempt::default() };
+        let expected = if fault.is_none() { FIRST } else { SECOND };
+        let decision = decide(&mut router, &mut pending, attempt, 0);
+        assert_eq!(target(&decision), Some(expected), "{fault:?}");
+    }
+}
+
+#[test]
 fn failed_link_is_avoided_until_a_link_is_up_again() {
     let endpoint = key(Protocol::Http);
     let mut router = router(&endpoint, &[FIRST, SECOND], Some(Fault::LinkFailed));

@@ -140,7 +140,7 @@ pub(super) fn next_tunnel(
 ) -> Option<(Target, SessionSearch)> {
     let is_healthy = |upstream: &&Upstream| signals.usability(**upstream).reaches_service();
     // Until an agent has moved, its only tunnel can be on a node that is shutting down.
-    let is_leaving = |upstream: &&Upstream| signals.usability(**upstream).serves_while_leaving();
+    let is_leaving = |upstream: &&Upstream| signals.serves_while_leaving(**upstream);
     let mut candidates =
         upstreams.iter().filter(is_healthy).chain(upstreams.iter().filter(is_leaving));
     let next = candidates.find_map(|upstream| {

@@ -37,11 +37,6 @@ impl Usability {
     pub(super) fn reaches_service(self) -> bool {
         self.reaches_agent() && self.available_tunnels > 0
     }
-
-    /// Like [`Self::reaches_service`], for a node that is shutting down.
-    pub(super) fn serves_while_leaving(self) -> bool {
-        self.path == Some(PeerHealth::Leaving) && !self.is_silent && self.available_tunnels > 0
-    }
 }
 
 /// The signals about the targets of one call.
@@ -71,6 +66,16 @@ impl Signals<'_> {
                 self.agents.responsive_tunnels(upstream)
             },
         }
+    }
+
+    /// Like [`Usability::reaches_service`], for a node that is shutting down.
+    pub(super) fn serves_while_leaving(&self, upstream: Upstream) -> bool {
+        let Usability { path, is_silent, available_tunnels, .. } = self.usability(upstream);
+        let is_refused = matches!(
+            upstream.place,
+            Target::Node(node) if !self.nodes.accepts_calls(node, self.now)
+        );
+        path == Some(PeerHealth::Leaving) && !is_refused && !is_silent && available_tunnels > 0
     }
 
     /// Returns `true` if no signal [affects the rank](Usability::affects_rank) of any target, without
