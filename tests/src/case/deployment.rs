@@ -1,6 +1,7 @@
 //! Cases that describe an operator's deployment: their defaults, and the standard failures.
 
 use super::{Case, Config, Fault, Link, Load, Member, Role, Shape, Span, Traffic};
+use crate::explain::describe;
 use core::time::Duration;
 use pico_core::Seed;
 use std::collections::BTreeSet;
@@ -132,16 +133,43 @@ impl Case {
     }
 
     /// Returns when the last fault ends, or starts if it never ends.
-    pub(crate) fn end_of_faults(&self) -> Option<Span> {
+    fn end_of_faults(&self) -> Option<Span> {
+        self.faults.iter().filter_map(|fault| self.end_of(fault)).max()
+    }
+
+    fn end_of(&self, fault: &Fault) -> Option<Span> {
+        let start = fault.last_at(self.host_count(fault))?;
         let grace_period = self.configured_shape().grace_period;
-        let end = |fault: &Fault| {
-            let start = fault.last_at(self.host_count(fault))?;
-            let drain =
-                if matches!(fault, Fault::Stop { .. }) { grace_period.0 } else { Duration::ZERO };
-            let lasts = fault.lasts().or(fault.back()).unwrap_or_default();
-            Some(Span(start.0.saturating_add(drain).saturating_add(lasts.0)))
+        let drain =
+            if matches!(fault, Fault::Stop { .. }) { grace_period.0 } else { Duration::ZERO };
+        let lasts = fault.lasts().or(fault.back()).unwrap_or_default();
+        Some(Span(start.0.saturating_add(drain).saturating_add(lasts.0)))
+    }
+
+    /// Checks that a fixed-rate load shows the full effect of each fault.
+    pub(crate) fn check_load_covers_faults(&self) -> Result<(), String> {
+        if let Some(end) = self.end_of_faults().filter(|end| *end > self.heal) {
+            return Err(format!(
+                "a fault can last until {end}, but all faults end at heal ({}); increase heal, or \
+                 remove load.requests",
+                self.heal
+            ));
+        }
+        let per_client = self.load.requests.div_ceil(self.shape.clients as u64);
+        let lasts = self.load.every.0.saturating_mul(per_client.try_into().unwrap_or(u32::MAX));
+        let (start, end) = (self.warm_up, Span(self.warm_up.0.saturating_add(lasts)));
+        let misses_load = |fault: &&Fault| {
+            let is_temporary = fault.lasts().or(fault.back()).is_some();
+            fault.at().is_some_and(|at| end <= at)
+                || is_temporary && self.end_of(fault).is_some_and(|over| over <= start)
         };
-        self.faults.iter().filter_map(end).max()
+        self.faults.iter().find(misses_load).map_or(Ok(()), |fault| {
+            Err(format!(
+                "no request is sent during a fault: {}; the load lasts from warm-up ({start}) until \
+                 {end}",
+                describe::fault(fault)
+            ))
+        })
     }
 
     /// Makes a deployment's fixed-rate load last until `heal`, unless the case sets its size. If

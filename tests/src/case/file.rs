@@ -314,7 +314,7 @@ fn file(path: &Path, error: io::Error) -> CaseError {
     CaseError::File { path: path.display().to_string(), error }
 }
 
-/// Replaces Rust type names in a serde error message with plain words.
+/// Replaces the terms of Rust and of the YAML parser in an error message with plain words.
 fn plain(why: &str) -> String {
     let mut text = String::new();
     let mut words = why.split(' ').peekable();
@@ -331,7 +331,9 @@ fn plain(why: &str) -> String {
         text += if text.is_empty() { "" } else { " " };
         text += word;
     }
-    text
+    text.replace("invalid whole number", "expected a whole number that is not negative")
+        .replace("expected mapping start", "expected a mapping of keys to values")
+        .replace(", set DuplicateKeyPolicy in Options if acceptable", "")
 }
 
 /// Returns the key of the first value in `text` that fails to deserialize.

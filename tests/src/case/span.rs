@@ -59,11 +59,22 @@ impl Serialize for Span {
 
 impl<'de> Deserialize<'de> for Span {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(from)?;
-        text.parse().map_err(|error| {
-            de::Error::custom(format_args!(
-                "expected a duration such as 250ms or 1m, not {text}: {error}"
-            ))
-        })
+        from.deserialize_string(SpanVisitor)
     }
 }
+
+struct SpanVisitor;
+
+impl de::Visitor<'_> for SpanVisitor {
+    type Value = Span;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(EXPECTED)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Span, E> {
+        text.parse().map_err(|_| E::custom(format_args!("expected {EXPECTED}, not {text}")))
+    }
+}
+
+const EXPECTED: &str = "a duration such as 250ms or 1m";

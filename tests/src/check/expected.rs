@@ -14,7 +14,7 @@ pub(crate) fn unmet_expectation(run: &Run) -> Option<Violation> {
     let mut unmet = Vec::new();
     let count = outcomes.failed.len();
     if let Some(most) = expect.failed.filter(|most| count as u64 > *most) {
-        let detail = format!("{count} requests failed, but expect.failed is {most}");
+        let detail = format!("{count} of the requests failed, but expect.failed is {most}");
         unmet.push(("expect.failed", outcomes.failed[0].1, detail));
     }
     for (name, most, percentile) in expect.latencies() {
@@ -24,11 +24,8 @@ pub(crate) fn unmet_expectation(run: &Run) -> Option<Violation> {
             continue;
         };
         if latency > most.0 {
-            unmet.push((
-                name,
-                id,
-                format!("the latency is {latency:.3?}, but {name} is {:.3?}", most.0),
-            ));
+            let detail = format!("request {id} took {latency:.3?}, but {name} is {:.3?}", most.0);
+            unmet.push((name, id, detail));
         }
     }
     let &(name, id, _) = unmet.first()?;

@@ -168,6 +168,11 @@ impl CaseOptions {
     /// Returns the case of the files or the scenario, if there is one, and the use of each
     /// configuration file.
     fn base_case(&self) -> Result<(Option<Case>, KeyReports<'_>), CommandError> {
+        let name = self.file.as_deref().filter(|file| !file.exists());
+        if let Some(Scenario { name, .. }) = name.and_then(scenario::built_in) {
+            let why = format!("there is no file {name}; for the scenario, use --scenario {name}");
+            return Err(CommandError::Usage(why));
+        }
         let source = self.source();
         let mut case = match &source {
             Some(name) => scenario::find_as(name, self.is_deployment())?,

@@ -28,7 +28,7 @@ use std::process::ExitCode;
 
 /// Simulates Pico clusters deterministically, with faults injected from a seed or a case file.
 #[derive(Parser)]
-#[command(name = "pico-sim", version, infer_subcommands = true)]
+#[command(name = "pico-sim", version, infer_subcommands = true, after_help = EXIT_CODES)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -47,7 +47,7 @@ enum Command {
     Swarm(swarm::Swarm),
     /// The same as run
     Replay(run::Run),
-    /// Minimize a failing case
+    /// Minimize a failing case; exits with 1 if it has written a case that still fails
     Shrink(shrink::Shrink),
     /// Show the events that led to a violation, or trace one request
     Explain(explain::Explain),
@@ -134,6 +134,11 @@ fn print_error(why: &str) -> ExitCode {
     let _ = writeln!(io::stderr(), "pico-sim: {}", line.join("; "));
     ExitCode::from(EXIT_ERROR)
 }
+
+const EXIT_CODES: &str = "Exit codes:
+  0  All invariants held, and the bounds under the case's key `expect` are met
+  1  An invariant is violated, or a bound is exceeded
+  2  The command or a file is invalid";
 
 /// The exit code of a command that could not be executed.
 const EXIT_ERROR: u8 = 2;

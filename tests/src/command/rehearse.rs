@@ -59,7 +59,7 @@ impl Rehearse {
                 "a rehearsal needs a steady load; set load.every".into(),
             ));
         }
-        check_fault_ends(&case)?;
+        case.check_load_covers_faults().map_err(CommandError::Usage)?;
         if self.seeds.end - self.seeds.start > SEEDS_MAX {
             return Err(CommandError::Usage(format!(
                 "--seeds: expected at most {SEEDS_MAX} seeds"
@@ -214,18 +214,6 @@ impl Row {
             "held": worst.violation.is_none(),
             "broken": worst.violation.as_ref().map(|violation| failure.json(violation)),
         })
-    }
-}
-
-/// Rejects a fault that `heal` would cut short, because its row would not show its full effect.
-fn check_fault_ends(case: &Case) -> Result<(), CommandError> {
-    match case.end_of_faults().filter(|end| *end > case.heal) {
-        Some(end) => Err(CommandError::Usage(format!(
-            "a fault can last until {end}, but all faults end at heal ({}); increase heal, or \
-             remove load.requests",
-            case.heal
-        ))),
-        None => Ok(()),
     }
 }
 

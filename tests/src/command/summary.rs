@@ -315,7 +315,12 @@ impl Summary {
         };
         let [first, last] = [first, last].map(|at| super::print::seconds(*at));
         let failed = pluralize(self.failed.len(), "request");
-        put(text, format_args!("{failed} failed, from {first:.1} s to {last:.1} s:\n"));
+        let when = if last - first < 0.05 {
+            format!("at {first:.1} s")
+        } else {
+            format!("from {first:.1} s to {last:.1} s")
+        };
+        put(text, format_args!("{failed} failed, {when}:\n"));
         for (at, id, how) in self.failed.iter().take(SHOWN) {
             let secs = super::print::seconds(*at);
             put(text, format_args!("  {secs:10.3} s  request {id}: {}\n", how.text));

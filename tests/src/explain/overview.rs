@@ -19,13 +19,16 @@ pub(super) fn of(run: &Run, id: u64) -> Option<String> {
     let entry = overview.add_client(machine);
     overview.add_attempts();
     overview.add_end(entry);
-    Some(overview.sentences.join(" "))
+    overview.sentences.sort_by_key(|(at, _)| *at);
+    let sentences: Vec<_> = overview.sentences.into_iter().map(|(_, text)| text).collect();
+    Some(sentences.join(" "))
 }
 
 struct Overview<'a> {
     run: &'a Run,
     record: &'a Record,
-    sentences: Vec<String>,
+    /// The sentences, with the times that determine their order.
+    sentences: Vec<(Instant, String)>,
     /// The nodes that have forwarded the request so far.
     senders: Vec<Member>,
     /// The workers of those nodes that had the tunnels and links.
@@ -41,7 +44,8 @@ impl<'a> Overview<'a> {
         let last = is_unreachable.then_some(&record.conn);
         for conn in record.tried.iter().chain(last) {
             for connection in self.legs(client, *conn) {
-                self.add(format!("{name} could not connect to {}.", host_name(connection.to)));
+                let to = host_name(connection.to);
+                self.add(connection.dialed, format!("{name} could not connect to {to}."));
                 self.add_faults(connection, connection.to);
             }
         }
@@ -50,12 +54,15 @@ impl<'a> Overview<'a> {
         let through = proxies.first().map(|leg| format!(" through {}", host_name(leg.to)));
         let reuse = if record.before > 0 { "a reused" } else { "a new" };
         let at = legs[0].dialed.max(record.began);
-        self.add(format!(
-            "At {}, {name} sent the request to {}{}, on {reuse} connection.",
-            time(at),
-            host_name(last.to),
-            through.unwrap_or_default()
-        ));
+        self.add(
+            at,
+            format!(
+                "At {}, {name} sent the request to {}{}, on {reuse} connection.",
+                time(at),
+                host_name(last.to),
+                through.unwrap_or_default()
+            ),
+        );
         for leg in &legs {
             self.add_faults(leg, leg.to);
         }
@@ -83,7 +90,7 @@ impl<'a> Overview<'a> {
             }
             let again = if is_retry { " again," } else { "" };
             let [from, to] = [Some(sender), receiver].map(host_name);
-            self.add(format!("At {}, {from} forwarded it{again} to {to}.", time(call.at)));
+            self.add(call.at, format!("At {}, {from} forwarded it{again} to {to}.", time(call.at)));
             for (leg, host) in faults {
                 self.add_faults(leg, host);
             }
@@ -93,11 +100,12 @@ impl<'a> Overview<'a> {
         let arrivals = arrivals(run, record.id);
         for (machine, arrival) in &arrivals {
             let Some(service) = run.instances.owner_of(*machine) else { continue };
-            self.add(format!("{} received it at {}.", service.member.name(), time(arrival.began)));
+            let at = arrival.began;
+            self.add(at, format!("{} received it at {}.", service.member.name(), time(at)));
             self.add_host_faults(service.member, Some(service));
         }
         if arrivals.is_empty() {
-            self.add("No service received it.".into());
+            self.add(record.ended, "No service received it.".into());
         }
     }
 
@@ -133,7 +141,7 @@ impl<'a> Overview<'a> {
             Outcome::Wrong(why) => format!("the client found the response incorrect: {why}"),
         };
         let waited = record.ended.since(record.due);
-        self.add(format!("At {}, after {waited:.1?}, {how}.", time(record.ended)));
+        self.add(record.ended, format!("At {}, after {waited:.1?}, {how}.", time(record.ended)));
     }
 
     /// Describes the failure that a forwarding node has detected around the time `at`, if any.
@@ -159,10 +167,10 @@ impl<'a> Overview<'a> {
             } else {
                 return None;
             };
-            Some(format!("Then {} {what}.", node.name()))
+            Some((at.min(*when), format!("Then {} {what}.", node.name())))
         };
-        if let Some(sentence) = run.world.log_events().iter().rev().find_map(detection) {
-            self.add(sentence);
+        if let Some((when, sentence)) = run.world.log_events().iter().rev().find_map(detection) {
+            self.add(when, sentence);
         }
     }
 
@@ -175,7 +183,11 @@ impl<'a> Overview<'a> {
         self.add_host_faults(host, process);
         if connection.damage_in(&self.period()).is_some_and(|damage| !damage.is_crash) {
             let [from, to] = [Some(connection.from), connection.to].map(host_name);
-            self.add(format!("The network between {from} and {to} delayed or dropped packets."));
+            let at = self.sentences.last().map_or(self.record.began, |(at, _)| *at);
+            self.add(
+                at,
+                format!("The network between {from} and {to} delayed or dropped packets."),
+            );
         }
     }
 
@@ -188,7 +200,8 @@ impl<'a> Overview<'a> {
                 Some(Exit::Crash) => "crashed",
                 Some(Exit::Drained | Exit::Unrequested) | None => "exited",
             };
-            self.add(format!("{} {how} at {}.", host.name(), time(dead.ended.unwrap_or_default())));
+            let at = dead.ended.unwrap_or_default();
+            self.add(at, format!("{} {how} at {}.", host.name(), time(at)));
         }
         for fault in &run.case.faults {
             let Fault::Pause { who, at, lasts } = fault else { continue };
@@ -197,12 +210,8 @@ impl<'a> Overview<'a> {
                 && from <= self.record.ended
                 && self.record.began < until
             {
-                self.add(format!(
-                    "{} was frozen from {} to {}.",
-                    host.name(),
-                    time(from),
-                    time(until)
-                ));
+                let (host, start, end) = (host.name(), time(from), time(until));
+                self.add(from, format!("{host} was frozen from {start} to {end}."));
             }
         }
     }
@@ -227,9 +236,9 @@ impl<'a> Overview<'a> {
         self.record.began..self.record.ended
     }
 
-    fn add(&mut self, sentence: String) {
-        if !self.sentences.contains(&sentence) {
-            self.sentences.push(sentence);
+    fn add(&mut self, at: Instant, sentence: String) {
+        if self.sentences.iter().all(|(_, known)| *known != sentence) {
+            self.sentences.push((at, sentence));
         }
     }
 }

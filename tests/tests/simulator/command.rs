@@ -309,6 +309,8 @@ fn usage_error_prints_one_line_and_exits_with_2() {
         (&["run", "--seed", "1", "--nodes", "0"], "shape.nodes must not be 0"),
         (&["run", "--seed", "1", "--set", "link.los=1"], "unknown key"),
         (&["run", "--scenario", "clam"], "unknown scenario clam"),
+        (&["run", "calm"], "--scenario calm"),
+        (&["run", "--seed", "1", "--set", "heal=5"], "a duration such as"),
         (&["run", "--seed", "one"], "'one'"),
         (&["run"], "--seed or --scenario"),
         (&["swarm", "--seeds", "9..3"], "0..1000"),
@@ -541,6 +543,7 @@ fn rehearsal_that_would_mislead_is_refused() {
         ("load.every=5m", "yields 0"),
         ("shape.endpoints=5", "must not exceed shape.agents"),
         ("load.requests=100", "increase heal"),
+        ("faults=[{fault: crash, who: node-0, at: 5s, back: 5s}]", "no request is sent"),
     ] {
         let output = sim(&["rehearse", "--set", fault, "--set", assignment]);
         assert_eq!(code(&output), 2);

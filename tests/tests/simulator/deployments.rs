@@ -186,16 +186,16 @@ fn explanation_starts_with_the_dead_node_and_the_end_of_the_wait() {
         ",
     ));
     let overview = Explanation::of(&run, Some(3)).unwrap().overview.unwrap();
-    for part in [
+    let positions = [
+        "agent-0 lost power at 12.500 s",
         "client-0 sent the request to node-0",
         "node-0 forwarded it to node-1",
         "node-1 forwarded it to agent-0",
-        "agent-0 lost power at 12.500 s",
         "node-1 gave up the tunnel (heartbeat_timeout)",
         "node-0 responded with the error 502",
-    ] {
-        assert!(overview.contains(part), "{part}: {overview}");
-    }
+    ]
+    .map(|part| overview.find(part));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{positions:?}: {overview}");
 }
 
 #[test]
