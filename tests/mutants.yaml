@@ -965,8 +965,8 @@
   killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
   file: core/src/node/worker/router/nodes.rs
-  find: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until);
-  replace: let avoided = self.backoffs.get(&instance).is_some_and(|avoided| now > avoided.until);
+  find: self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until)
+  replace: self.backoffs.get(&instance).is_some_and(|avoided| now > avoided.until)
   killed-by: { tests: [server::link_failures] }
 - name: avoidance-period-does-not-grow
   file: core/src/node/worker/router/nodes.rs
@@ -1301,8 +1301,8 @@
   killed-by: { tests: [server::silent_tunnels] }
 - name: icmp-error-counts-as-one-failure
   file: core/src/node/worker/router/outcome.rs
-  find: return self.end(AttemptOutcome::Unreachable, AttemptEnd::Other);
-  replace: return self.end(AttemptOutcome::Failure, AttemptEnd::Other);
+  find: return self.end(AttemptOutcome::Unreachable, AttemptEnd::FastFailure);
+  replace: return self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure);
   killed-by: { tests: [server::tcp::udp] }
 - name: session-search-skips-a-leaving-node
   file: core/src/node/worker/router/usability.rs
@@ -2548,9 +2548,9 @@
   replace: "core::mem::take(&mut flow.must_search) && false"
   killed-by: { tests: [server::tcp] }
 - name: refused-udp-flow-counts-as-a-success
-  file: core/src/node/worker/router/health.rs
-  find: "endpoint.protocol != Protocol::Http"
-  replace: "endpoint.protocol == Protocol::Tcp"
+  file: core/src/node/worker/router/outcome.rs
+  find: "protocol != Protocol::Http"
+  replace: "protocol == Protocol::Tcp"
   killed-by: { tests: [server::tcp] }
 - name: forged-source-gets-the-full-reply-rate
   file: core/src/protocols/udp/flows.rs

@@ -61,7 +61,7 @@ impl Stage {
             (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
                 // An ICMP error is to a UDP flow what a refusal is to a TCP connection.
                 if protocol == Protocol::Udp {
-                    return self.end(AttemptOutcome::Unreachable, AttemptEnd::Other);
+                    return self.end(AttemptOutcome::Unreachable, AttemptEnd::FastFailure);
                 }
                 self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
             }
