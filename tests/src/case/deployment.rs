@@ -134,14 +134,14 @@ impl Case {
 
     /// Returns when the last fault ends, or starts if it never ends.
     fn end_of_faults(&self) -> Option<Span> {
-        self.faults.iter().filter_map(|fault| self.end_of(fault)).max()
+        let grace_period = self.configured_shape().grace_period;
+        self.faults.iter().filter_map(|fault| self.end_of(fault, grace_period)).max()
     }
 
-    fn end_of(&self, fault: &Fault) -> Option<Span> {
+    /// Returns when a fault ends, if a graceful stop takes the time `drain`.
+    fn end_of(&self, fault: &Fault, drain: Span) -> Option<Span> {
         let start = fault.last_at(self.host_count(fault))?;
-        let grace_period = self.configured_shape().grace_period;
-        let drain =
-            if matches!(fault, Fault::Stop { .. }) { grace_period.0 } else { Duration::ZERO };
+        let drain = if matches!(fault, Fault::Stop { .. }) { drain.0 } else { Duration::ZERO };
         let lasts = fault.lasts().or(fault.back()).unwrap_or_default();
         Some(Span(start.0.saturating_add(drain).saturating_add(lasts.0)))
     }
@@ -158,10 +158,12 @@ impl Case {
         let per_client = self.load.requests.div_ceil(self.shape.clients as u64);
         let lasts = self.load.every.0.saturating_mul(per_client.try_into().unwrap_or(u32::MAX));
         let (start, end) = (self.warm_up, Span(self.warm_up.0.saturating_add(lasts)));
+        // Without a load, a drain ends after its delay.
+        let drain = self.configured_shape().drain_delay;
         let misses_load = |fault: &&Fault| {
             let is_temporary = fault.lasts().or(fault.back()).is_some();
             fault.at().is_some_and(|at| end <= at)
-                || is_temporary && self.end_of(fault).is_some_and(|over| over <= start)
+                || is_temporary && self.end_of(fault, drain).is_some_and(|over| over <= start)
         };
         self.faults.iter().find(misses_load).map_or(Ok(()), |fault| {
             Err(format!(

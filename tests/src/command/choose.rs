@@ -149,6 +149,11 @@ impl CaseOptions {
         Ok(Case::parse(&case.text())?)
     }
 
+    /// Returns whether each seed has other faults, which the user has not written.
+    pub(super) fn generates_faults(&self) -> bool {
+        self.faults.as_deref().is_some_and(|faults| faults == "swarm")
+    }
+
     /// Returns the scenario or the case file.
     fn source(&self) -> Option<PathBuf> {
         // Prefix a bare file name with `./` so that it is not taken for a scenario name.

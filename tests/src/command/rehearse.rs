@@ -59,7 +59,9 @@ impl Rehearse {
                 "a rehearsal needs a steady load; set load.every".into(),
             ));
         }
-        case.check_load_covers_faults().map_err(CommandError::Usage)?;
+        if !self.options.generates_faults() {
+            case.check_load_covers_faults().map_err(CommandError::Usage)?;
+        }
         if self.seeds.end - self.seeds.start > SEEDS_MAX {
             return Err(CommandError::Usage(format!(
                 "--seeds: expected at most {SEEDS_MAX} seeds"

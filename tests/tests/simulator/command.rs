@@ -544,6 +544,7 @@ fn rehearsal_that_would_mislead_is_refused() {
         ("shape.endpoints=5", "must not exceed shape.agents"),
         ("load.requests=100", "increase heal"),
         ("faults=[{fault: crash, who: node-0, at: 5s, back: 5s}]", "no request is sent"),
+        ("faults=[{fault: stop, who: node-0, at: 1s, back: 1s}]", "no request is sent"),
     ] {
         let output = sim(&["rehearse", "--set", fault, "--set", assignment]);
         assert_eq!(code(&output), 2);
