@@ -49,10 +49,14 @@ pub fn run<P: Platform>() {
 
 /// Checks the runtime `P`, and returns the rules that it breaks.
 pub fn failures<P: Platform>() -> Vec<Failure> {
-    let mut checks =
-        [executor::checks::<P>(), streams::checks::<P>(), datagrams::checks::<P>()].concat();
-    #[cfg(unix)]
-    checks.extend(signals::checks::<P>());
+    let checks = [
+        executor::checks::<P>(),
+        streams::checks::<P>(),
+        datagrams::checks::<P>(),
+        #[cfg(unix)]
+        signals::checks::<P>(),
+    ]
+    .concat();
     let id = |rule: &str| format!("{}: {rule}", type_name::<P>());
     if let Ok(selected) = env::var(CHECK_VARIABLE) {
         // The calling test can check several runtimes, so no match is not an error.
