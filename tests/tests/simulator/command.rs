@@ -421,8 +421,8 @@ fn explanation_shows_the_hops_faults_and_causes_of_a_request() {
     let again = (292..310).chain(285..292).map(|number: u32| number.to_string()).find(|number| {
         let stdout = sim(&[&explain[..], &[number]].concat()).stdout;
         let stdout = String::from_utf8_lossy(&stdout);
-        stdout.matches(" forwarded it to ").count() == 2
-            && stdout.contains("response from service-0/0")
+        let is_hop = |line: &&str| line.starts_with("  at ") && line.contains(" forwarded it to ");
+        stdout.lines().filter(is_hop).count() == 2 && stdout.contains("response from service-0/0")
     });
     let (stdout, object) = both(&[&explain[..], &[&again.expect("the value exists")]].concat());
     assert!(
