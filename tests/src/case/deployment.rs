@@ -157,7 +157,8 @@ impl Case {
         }
         let per_client = self.load.requests.div_ceil(self.shape.clients as u64);
         let lasts = self.load.every.0.saturating_mul(per_client.try_into().unwrap_or(u32::MAX));
-        let (start, end) = (self.warm_up, Span(self.warm_up.0.saturating_add(lasts)));
+        let start = self.warm_up;
+        let end = Span(start.0.saturating_add(lasts));
         // Without a load, a drain ends after its delay.
         let drain = self.configured_shape().drain_delay;
         let misses_load = |fault: &&Fault| {

@@ -210,8 +210,8 @@ impl<'a> Overview<'a> {
                 && from <= self.record.ended
                 && self.record.began < until
             {
-                let (host, start, end) = (host.name(), time(from), time(until));
-                self.add(from, format!("{host} was frozen from {start} to {end}."));
+                let period = format!("from {} to {}", time(from), time(until));
+                self.add(from, format!("{} was frozen {period}.", host.name()));
             }
         }
     }

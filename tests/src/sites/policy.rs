@@ -201,7 +201,7 @@ impl Policy {
     pub fn withdraws(&self, earlier: &Self, site: Site, visit: &Visit) -> bool {
         let new = self.credentials(site, visit);
         let old = earlier.credentials(site, visit);
-        // A rule that was added since has never checked a visit that the declaration has admitted.
+        // Only the agent's declaration has admitted the visit, so a newer rule has not checked it.
         let loses_declaration =
             old.declaration && new.agent_password.is_none() && !site.is_declared();
         self.node_withdraws(earlier, site, visit)

@@ -59,7 +59,7 @@ impl Stage {
                 self.end(AttemptOutcome::Unknown, AttemptEnd::Other)
             }
             (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
-                // An ICMP error is to a UDP flow what a refusal is to a TCP connection.
+                // An agent resets a UDP flow after an ICMP error, so the service is down.
                 if protocol == Protocol::Udp {
                     return self.end(AttemptOutcome::Unreachable, AttemptEnd::FastFailure);
                 }

@@ -153,7 +153,7 @@ fn installation_names_a_port_that_is_in_use(on: &'static Runtime) {
     assert!(run.code == Some(1) && run.err.contains(&busy.port().to_string()), "{run:?}");
 }
 
-/// With the default of a minute, the wait for the exit would time out.
+/// With the usual `grace-period` of a minute, this test would time out waiting for the exit.
 fn a_service_stops_although_a_response_never_ends(on: &'static Runtime) {
     let host = Host::new(on, "grace");
     let (server, service) = (Server::start(on, &["--workers", "1"]), Service::start("shop"));
