@@ -16,6 +16,7 @@ use pico_core::gossip::{self, NodeId};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
+use pico_core::internal::records::{Page, Push, Request};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, DriverRequest, Message};
@@ -45,8 +46,8 @@ pub struct Node {
     ids: ConnIds,
     /// The number of sync requests that the node has received so far.
     asked: u64,
-    /// The incoming sync requests that the node has not answered yet.
-    open: BTreeSet<ConnId>,
+    /// The bodies of the incoming sync requests that the node has not answered yet.
+    open: BTreeMap<ConnId, Bytes>,
     /// The number of calls that workers have passed to the node because they had no upstream for
     /// them.
     serial: u64,
@@ -118,17 +119,17 @@ impl Node {
     fn sync_request(&mut self, bytes: &[u8]) -> Event<Self> {
         self.asked += 1;
         let conn = self.ids.issue();
-        self.open.insert(conn);
-        let (worker, bytes) = (WorkerId(0), Bytes::copy_from_slice(bytes));
-        Self::message(ToControlPlane::SyncRequest { worker, conn, bytes })
+        let bytes = Bytes::copy_from_slice(bytes);
+        self.open.insert(conn, bytes.clone());
+        Self::message(ToControlPlane::SyncRequest { worker: WorkerId(0), conn, bytes })
     }
 
     fn on_message(&mut self, to: Address, message: Message) {
         match message {
             Message::Worker(ToWorker::SyncResponse { to: conn, bytes }) => {
-                assert!(self.open.remove(&conn), "an unknown or duplicate sync response");
+                let request = self.open.remove(&conn).expect("each sync request gets one response");
                 if !bytes.is_empty() {
-                    read(&bytes);
+                    check_sync_response(&request, &bytes);
                 }
             }
             Message::Worker(ToWorker::RetryRouting(sought)) => {
@@ -165,6 +166,18 @@ fn read(bytes: &[u8]) -> Vec<GossipMessage> {
     let (envelope, messages) = open(bytes).expect("the sent packet parses");
     assert_eq!(envelope, Envelope { cluster: CLUSTER, from: ME });
     messages.map(|message| message.expect("every sent message parses")).collect()
+}
+
+/// Asserts that a sync response is valid for its request. Gossip and records share these requests,
+/// and a corrupted gossip packet can be a valid request about records.
+fn check_sync_response(request: &[u8], response: &[u8]) {
+    if Push::decode(request).is_ok() {
+        Push::decode(response).expect("the response to a push is a push");
+    } else if Request::decode(request).is_ok() {
+        Page::decode(response).expect("the response to a request for records is a page");
+    } else {
+        read(response);
+    }
 }
 
 fn packet(from: InstanceId, messages: &[u8]) -> BytesMut {
@@ -226,7 +239,7 @@ impl Subject for Node {
             tunnels: Vec::new(),
             ids: ConnIds::new(Side::Accepted),
             asked: 0,
-            open: BTreeSet::new(),
+            open: BTreeMap::new(),
             serial: 0,
             sought: BTreeSet::new(),
             peers: BTreeSet::new(),
