@@ -88,19 +88,18 @@ fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
     if !(supported && cfg!(feature = "jemalloc")) {
         return skip_without("jemalloc");
     }
-    let server = Server::start(on, &[]);
+    let server = Server::start(on, &["--proxy.timeout.head", "10m"]);
     let held = || kib(&server.process, "VmRSS:").expect("Linux reports VmRSS");
-    let (before, deaf) = (held(), crate::hostile::bare_agent(&server, "deaf"));
-    let clients = [(); 8].map(|()| {
+    let before = held();
+    // The node buffers each unfinished head. glibc's allocator would keep buffers of this size.
+    let head = format!("GET / HTTP/1.1\r\nx-padding: {}", "x".repeat(64_000));
+    let clients = [(); 900].map(|()| {
         let mut client = server.client();
-        client.head("PUT", "/", "deaf", &format!("content-length: {HUGE}\r\n"));
-        let mut writer = client.writer();
-        thread::spawn(move || io::copy(&mut io::Read::take(io::repeat(0), HUGE), &mut writer));
+        client.send(&head).expect("the write succeeds");
         client
     });
-    until("memory use to grow", || held() > before + 2 * ROOM_KIB);
-    drop(deaf);
-    clients.iter().for_each(Client::finish);
+    until("memory use to grow", || held() > before + ROOM_KIB);
+    drop(clients);
     until("memory use to shrink", || held() < before + ROOM_KIB / 2);
 }
 
