@@ -220,6 +220,7 @@ impl Config {
         let conflicts = [
             ("init", shape.init),
             ("gossip-only", shape.gossip_only),
+            ("http-timeout", shape.http_timeout != usual.http_timeout),
             ("streams", shape.streams != usual.streams),
             ("window-bytes", shape.window_bytes != usual.window_bytes),
             ("outbox-bytes", shape.outbox_bytes != usual.outbox_bytes),

@@ -232,6 +232,7 @@ impl Case {
         let more = [
             ("shape.drain-delay", shape.drain_delay),
             ("shape.grace-period", shape.grace_period),
+            ("shape.http-timeout", shape.http_timeout),
             ("shape.retires-late", shape.retires_late),
             ("shape.clock-skew", shape.clock_skew),
             ("load.every", self.load.every),

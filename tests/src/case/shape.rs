@@ -117,6 +117,9 @@ pub struct Shape {
     pub drain_delay: Span,
     /// The maximum total duration of a drain.
     pub grace_period: Span,
+    /// The timeout for a response, a body or a write that makes no progress. Pico's defaults are
+    /// minutes long, so simulated clients would give up first.
+    pub http_timeout: Span,
     /// The maximum number of concurrent calls on a tunnel or link.
     pub streams: usize,
     /// The initial flow-control credit of a stream, in bytes.
@@ -205,6 +208,7 @@ impl Default for Shape {
             accept_every: Span::default(),
             drain_delay: Span::secs(5),
             grace_period: Span::secs(60),
+            http_timeout: Span::secs(30),
             streams: 1_024,
             window_bytes: 64 * 1024,
             outbox_bytes: 256 * 1024,

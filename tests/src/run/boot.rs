@@ -386,9 +386,7 @@ impl Run {
         }
         let shape = &self.case.shape;
         let usual = Limits::default();
-        // Shorten the inactivity timeouts: the defaults are minutes long, and simulated clients
-        // would give up first.
-        let timeout = Duration::from_secs(30);
+        let timeout = shape.http_timeout.0;
         Arc::new(Limits {
             response_timeout: timeout,
             body_timeout: timeout,
