@@ -228,11 +228,17 @@ impl Case {
             let bytes = shape.name_bytes;
             return Err(format!("shape.name-bytes must be at most {NAME_BYTES_MAX}, not {bytes}"));
         }
+        // The planned pauses of requests assume the lower bound, and clients give up after 150 s.
+        if !(Span::secs(30)..=Span::secs(120)).contains(&shape.http_timeout) {
+            return Err(format!(
+                "shape.http-timeout must be 30s to 2m, not {}",
+                shape.http_timeout
+            ));
+        }
         let spans = [("warm-up", self.warm_up), ("heal", self.heal), ("patience", self.patience)];
         let more = [
             ("shape.drain-delay", shape.drain_delay),
             ("shape.grace-period", shape.grace_period),
-            ("shape.http-timeout", shape.http_timeout),
             ("shape.retires-late", shape.retires_late),
             ("shape.clock-skew", shape.clock_skew),
             ("load.every", self.load.every),

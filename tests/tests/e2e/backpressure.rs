@@ -3,7 +3,8 @@
 #![cfg(unix)]
 
 use pico_sim::e2e::{
-    Agent, Client, Pair, Pattern, Process, Runtime, Server, Service, skip_without, until,
+    Agent, Client, Pair, Pattern, Process, Runtime, Server, Service, affordable, skip_without,
+    until,
 };
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener};
@@ -84,21 +85,25 @@ fn stalled_agent_with_a_huge_window_uses_bounded_memory(on: Pair) {
 }
 
 fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
+    const CLIENTS: usize = 1_800;
     let supported = cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"));
     if !(supported && cfg!(feature = "jemalloc")) {
         return skip_without("jemalloc");
+    }
+    if affordable(CLIENTS) < CLIENTS {
+        return skip_without("a high limit on open files");
     }
     let server = Server::start(on, &["--proxy.timeout.head", "10m"]);
     let held = || kib(&server.process, "VmRSS:").expect("Linux reports VmRSS");
     let before = held();
     // The node buffers each unfinished head. glibc's allocator would keep buffers of this size.
     let head = format!("GET / HTTP/1.1\r\nx-padding: {}", "x".repeat(64_000));
-    let clients = [(); 900].map(|()| {
+    let clients = [(); CLIENTS].map(|()| {
         let mut client = server.client();
         client.send(&head).expect("the write succeeds");
         client
     });
-    until("memory use to grow", || held() > before + ROOM_KIB);
+    until("memory use to grow", || held() > before + 2 * ROOM_KIB);
     drop(clients);
     until("memory use to shrink", || held() < before + ROOM_KIB / 2);
 }

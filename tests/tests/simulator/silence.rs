@@ -201,8 +201,10 @@ fn congestion_fails_no_request_and_duplicates_fewer_than_one_percent() {
         for congested in ["agent-0", "agents"] {
             let mut case = Case { seed, ..silent_agent() };
             case.heal = Span::secs(300);
-            // A body needs more than a minute on a connection with the smallest TCP window.
-            case.shape.http_timeout = Span::secs(120);
+            if latency_ms == 300 {
+                // At this latency, a body needs a minute with the smallest TCP window.
+                case.shape.http_timeout = Span::secs(120);
+            }
             case.shape.lanes = 2;
             case.load.requests = 400;
             case.load.every = Span::default();

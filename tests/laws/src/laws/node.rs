@@ -174,7 +174,8 @@ fn check_sync_response(request: &[u8], response: &[u8]) {
     if Push::decode(request).is_ok() {
         Push::decode(response).expect("the response to a push is a push");
     } else if Request::decode(request).is_ok() {
-        Page::decode(response).expect("the response to a request for records is a page");
+        let page = Page::decode(response).expect("the response to a request for records is a page");
+        assert_eq!(page.from, ME);
     } else {
         read(response);
     }
