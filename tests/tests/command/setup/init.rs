@@ -11,6 +11,7 @@ use std::process::Command;
 pico_sim::once!(
     doctor_reports_that_visitors_appear_as_the_web_server,
     a_tilde_in_a_path_is_the_home_directory,
+    cert_server_prints_the_line_for_an_existing_configuration,
     the_configuration_is_valid_and_secure_from_any_directory,
     nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid,
     nothing_is_written_if_the_server_would_refuse_it,
@@ -121,6 +122,16 @@ fn dns_command_can_be_installed_later(on: &'static Runtime) {
          --acme.dns.command ./hook",
     );
     assert!(run.code == Some(0) && run.err.contains("acme.dns.command"), "{run:?}");
+}
+
+fn cert_server_prints_the_line_for_an_existing_configuration(on: &'static Runtime) {
+    let machine = Machine::new(on, "init-cert");
+    machine.init("example.com").ok();
+    let output = machine.run("cert server example.com *.example.com").ok();
+    assert!(!output.contains("pico agent"), "{output}");
+    let line = output.lines().find(|line| line.contains("tls:")).expect("a line for the file");
+    fs::write(machine.path("pico.yaml"), format!("proxy:\n{line}\n")).unwrap();
+    machine.run("config check pico.yaml").ok();
 }
 
 fn private_acme_ca_without_the_issuer_ca_flag_causes_a_warning(on: &'static Runtime) {

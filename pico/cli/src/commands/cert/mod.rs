@@ -6,12 +6,13 @@ mod files;
 mod renew;
 mod subject;
 
+use super::local_node::FILE_NAME;
 use super::{flag, option};
 use authority::{Authority, InvalidCaFile, IssuedCertificate};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
 pub(super) use files::shell_quote_path;
 use files::write_atomically;
-use pico_io::config::Refusal;
+use pico_io::config::{Refusal, has_server_file};
 use pico_io::log;
 use pico_io::parse::address::format_host_port;
 use pico_io::run::Failure;
@@ -121,7 +122,17 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     );
     append_file_line(&mut output, &key, "private key");
     save(&issued, &cert, &key)?;
-    output.push_str(&next_steps(&subject, &dir.join(CA_CERT_FILE), &cert, &key));
+    if let Subject::Server(names) = &subject
+        && let Some(name) = names.iter().find(|name| name.is_top_level_wildcard())
+    {
+        let _ =
+            writeln!(output, "\nWarning: most clients reject {name}. List each host name instead.");
+    }
+    if matches!(subject, Subject::Server(_)) && has_server_file() {
+        output.push_str(&configuration_steps(&cert, &key));
+    } else {
+        output.push_str(&next_steps(&subject, &dir.join(CA_CERT_FILE), &cert, &key));
+    }
     log::write_stdout(&output)?;
     Ok(())
 }
@@ -151,20 +162,25 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
              {agent} {more}\n    --connect.tls.cert {cert} --connect.tls.key {key}\n  \
              {curl} --cert {cert} --key {key} {more}\n    {ask}\n"
         ),
-        Subject::Server(names) => {
-            let wide = names.iter().find(|name| name.is_top_level_wildcard());
-            let wide = wide.map(|name| {
-                format!("\nWarning: most clients reject {name}. List each host name instead.\n")
-            });
-            format!(
-                "{}\nNext, start a server and an agent, and send a request:\n  \
-                 pico server --proxy.tls.cert {cert} --proxy.tls.key {key} {more}\n    \
-                 --upstream.tls.cert {cert} --upstream.tls.key {key}\n  \
-                 {agent}\n  {curl} {ask}\n",
-                wide.unwrap_or_default()
-            )
-        }
+        Subject::Server(_) => format!(
+            "\nNext, start a server and an agent, and send a request:\n  \
+             pico server --proxy.tls.cert {cert} --proxy.tls.key {key} {more}\n    \
+             --upstream.tls.cert {cert} --upstream.tls.key {key}\n  \
+             {agent}\n  {curl} {ask}\n"
+        ),
     }
+}
+
+/// Returns how to use a server certificate in the configuration file of the working directory. That
+/// file can change the ports and require tokens, so the example commands would fail.
+fn configuration_steps(cert: &Path, key: &Path) -> String {
+    // A JSON string is also a YAML string.
+    let [cert, key] = [cert, key].map(|path| serde_json::Value::from(path.to_string_lossy()));
+    format!(
+        "\nNext, add this line to the proxy section of {FILE_NAME}:\n  \
+         tls: {{ cert: {cert}, key: {key} }}\n\
+         If this certificate replaces automatic HTTPS, delete the acme section.\n"
+    )
 }
 
 /// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
