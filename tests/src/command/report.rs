@@ -12,6 +12,7 @@ use clap::Args;
 use serde_json::json;
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Writes a run's timeline as a self-contained HTML page.
 #[derive(Args)]
@@ -37,9 +38,17 @@ impl Report {
         let wrong = |error| CaseError::File { path: path.clone(), error };
         fs::write(&self.output, &page).map_err(wrong)?;
         let violation = run.violation();
-        let text = || match violation {
-            Some(violation) => format!("{}\nwrote the report to {path}", failure.text(violation)),
-            None => format!("{}; wrote the report to {path}", super::run::held(&run.case)),
+        let text = || {
+            let outcomes = run.outcomes();
+            let failed = outcomes.failed.len();
+            let slow = outcomes.slower_than(Duration::from_secs(1));
+            let verdict = match violation {
+                Some(violation) => failure.text(violation),
+                None => super::run::held(&run.case),
+            };
+            format!(
+                "{verdict}\nrequests: {failed} failed, {slow} over 1 s\nwrote the report to {path}"
+            )
         };
         let value = || {
             let violation = violation.map(|violation| failure.json(violation));

@@ -210,6 +210,15 @@ fn report_is_a_self_contained_html_page() {
 }
 
 #[test]
+fn report_counts_the_failed_and_the_slow_requests_of_the_readmes_example() {
+    let page = temp_file("zone-loss.html");
+    let case = ["--deployment", "--failure", "zone-loss", "--seed", "7"];
+    let output = sim(&[&["report", "-o", as_text(&page)], &case[..]].concat());
+    let printed = text(&output.stdout);
+    assert!(printed.contains("2 failed, 18 over 1 s"), "update the README too: {printed}");
+}
+
+#[test]
 fn speed_benchmark_reports_the_event_rate() {
     let load = ["--scenario", "load", "--agents", "2", "--rate", "5"];
     let gossip = ["--scenario", "gossip", "--nodes", "3"];

@@ -45,7 +45,7 @@ impl PresentedToken {
         let Some(token) = self.origin.latest() else {
             // A server that requires a token returns 401 to an agent that has none.
             let hint = if status == 401 {
-                ": this port requires a token; set connect.token-file"
+                ": this port requires a token; run pico login, or set connect.token-file"
             } else {
                 ""
             };

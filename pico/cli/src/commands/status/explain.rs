@@ -131,7 +131,8 @@ const WAIT_DISPLAY_THRESHOLD_MS: f64 = 100.0;
 const UNKNOWN_REQUEST_MESSAGE: &str = "Nodes keep only the latest requests that failed or were \
     slow, until they restart. If an agent's own access rule refused this request, see that \
     agent's log. Otherwise, it may have succeeded, may still be in progress, or may be too old. \
-    pico status failures lists the latest ones.";
+    pico status failures lists the latest ones. If you meant an endpoint, pico status endpoints \
+    lists their names.";
 
 const HELP: &str = "\
 For a URL, a host name or an endpoint, shows who can reach it, and the rule or flag behind each
