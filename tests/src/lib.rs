@@ -7,8 +7,8 @@
 //! | Test a node and an agent in memory, with virtual time | [`testbed::Testbed`] |
 //! | Test your own runtime | [`conformance`] |
 //!
-//! This crate is not part of Pico's stable API. Its other modules implement the `pico-sim` command
-//! and support Pico's own tests.
+//! Only [`laws`] and [`choices`] are part of Pico's stable API. The other modules implement the
+//! `pico-sim` command and support Pico's own tests.
 
 pub mod acme;
 pub mod actors;
@@ -43,7 +43,8 @@ pub mod testbed;
 mod runtimes;
 mod simulation;
 
-pub use pico_laws::{defaults, draw, hash, login, tls};
+// Released programs check their own state machines with `laws` and `choices` at these paths.
+pub use pico_laws::{choices, defaults, draw, exhaust, hash, laws, login, model, tls};
 pub use simulation::Simulation;
 
 /// Returns the root of the source tree that this crate was built from.

@@ -1,9 +1,9 @@
-//! The fuzz targets that need the simulator. [`pico_laws::fuzz`] has most others.
+//! The fuzz targets that need the simulator, and re-exports of those in [`pico_laws::fuzz`].
 
 mod acme;
 mod chain;
 
-use pico_laws::fuzz::Target;
+pub use pico_laws::fuzz::*;
 
 /// These fuzz targets and their names.
 pub const TARGETS: [(&str, Target); 2] = [("acme", acme), ("chain", chain)];

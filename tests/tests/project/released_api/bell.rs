@@ -5,8 +5,8 @@ use bytes::{Buf as _, BytesMut};
 use pico_core::host::{Action, Host, Input, Port, Told};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Machine, Outbox};
-use pico_laws::choices::Choices;
-use pico_laws::laws::{Event, Seen, Subject};
+use pico_sim::choices::Choices;
+use pico_sim::laws::{Event, Seen, Subject};
 use std::collections::VecDeque;
 
 /// The message that stops a [`Bell`].
