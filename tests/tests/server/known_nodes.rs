@@ -122,6 +122,8 @@ fn a_node_that_is_unreachable_over_tcp_is_named_after_five_seconds() {
     assert!(is_uncertain(&receipt), "{receipt}");
     cluster.pass(SECOND * 6);
     assert_eq!(problems(&mut cluster), ["node_unreachable n1"]);
+    let (_, list) = cluster.request(0, "GET /status/problems");
+    assert!(list["problems"][0]["hint"].to_string().contains("gossip.advertise-addr"), "{list}");
     let (_, read) = cluster.request(0, "GET /status/revocations");
     assert!(read["warnings"].to_string().contains("n1 is unreachable over TCP"), "{read}");
 }

@@ -203,7 +203,8 @@ const LOSS_AGE_MAX: usize = 600;
 const NAMES_MAX: usize = 100;
 
 const UNREACHABLE_HINT: &str = "open the gossip port between all nodes for TCP as well as UDP; if it \
-    is open, check the routes, and the node's log for a lack of file descriptors";
+    is open, check the node's gossip.advertise-addr, the routes, and the node's log for a lack of \
+    file descriptors";
 const KEYS_HINT: &str = "give all nodes the same cluster.keys or cluster.keys-file, including any \
     node that a key rotation has skipped; if the keys match, check for a proxy or firewall that \
     resets the connections";
