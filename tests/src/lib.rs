@@ -43,7 +43,7 @@ pub mod testbed;
 mod runtimes;
 mod simulation;
 
-// Released programs check their own state machines with `laws` and `choices` at these paths.
+// Earlier releases defined most of these modules in this crate, and programs import them from here.
 pub use pico_laws::{choices, defaults, draw, exhaust, hash, laws, login, model, tls};
 pub use simulation::Simulation;
 

@@ -228,7 +228,8 @@ impl Case {
             let bytes = shape.name_bytes;
             return Err(format!("shape.name-bytes must be at most {NAME_BYTES_MAX}, not {bytes}"));
         }
-        // The planned pauses of requests assume the lower bound, and clients give up after 150 s.
+        // Simulated clients and services pause on purpose, and a shorter timeout would fail their
+        // requests. With a longer timeout, a client could give up, at 150 s, before Pico responds.
         if !(Span::secs(30)..=Span::secs(120)).contains(&shape.http_timeout) {
             return Err(format!(
                 "shape.http-timeout must be 30s to 2m, not {}",

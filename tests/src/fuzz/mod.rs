@@ -1,4 +1,5 @@
-//! The fuzz targets that need the simulator, and re-exports of those in [`pico_laws::fuzz`].
+//! The fuzz targets that need the simulator, which [`TARGETS`] lists. The module also re-exports the
+//! targets of [`pico_laws::fuzz`], because earlier releases defined them here.
 
 mod acme;
 mod chain;

@@ -202,7 +202,8 @@ fn congestion_fails_no_request_and_duplicates_fewer_than_one_percent() {
             let mut case = Case { seed, ..silent_agent() };
             case.heal = Span::secs(300);
             if latency_ms == 300 {
-                // At this latency, a body needs a minute with the smallest TCP window.
+                // The simulator can draw a TCP window of 1 KB. With a round trip of 600 ms, a body of
+                // 100 KB then takes 60 s, which exceeds the simulator's default timeout of 30 s.
                 case.shape.http_timeout = Span::secs(120);
             }
             case.shape.lanes = 2;

@@ -128,7 +128,7 @@ fn cert_server_prints_the_line_for_an_existing_configuration(on: &'static Runtim
     let machine = Machine::new(on, "init-cert");
     machine.init("example.com").ok();
     let output = machine.run("cert server example.com *.example.com").ok();
-    assert!(!output.contains("pico agent"), "{output}");
+    assert!(!output.contains("pico agent") && output.contains("upstream"), "{output}");
     let line = output.lines().find(|line| line.contains("tls:")).expect("a line for the file");
     fs::write(machine.path("pico.yaml"), format!("proxy:\n{line}\n")).unwrap();
     machine.run("config check pico.yaml").ok();

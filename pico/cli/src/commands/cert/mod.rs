@@ -177,8 +177,9 @@ fn configuration_steps(cert: &Path, key: &Path) -> String {
     // A JSON string is also a YAML string.
     let [cert, key] = [cert, key].map(|path| serde_json::Value::from(path.to_string_lossy()));
     format!(
-        "\nNext, add this line to the proxy section of {FILE_NAME}:\n  \
+        "\nNext, set tls in the proxy section of {FILE_NAME}:\n  \
          tls: {{ cert: {cert}, key: {key} }}\n\
+         If agents connect to the upstream port, set it in the upstream section too.\n\
          If this certificate replaces automatic HTTPS, delete the acme section.\n"
     )
 }
