@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
-          # The compatibility checks build earlier releases.
+          # The compatibility checks need the commit of the last release.
           fetch-depth: 0
           persist-credentials: false
       - name: Allow the tests to create namespaces, and to listen on port 53
