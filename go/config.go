@@ -14,7 +14,7 @@ import (
 )
 
 // Version is the version of this library.
-const Version = "0.1.6"
+const Version = "0.2.0"
 
 // Config configures a [Client]. Only Server is required.
 type Config struct {

@@ -64,7 +64,7 @@ spec:
       terminationGracePeriodSeconds: 75
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.6
+          image: registry.example.com/pico:0.2.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -119,7 +119,7 @@ spec:
               app.kubernetes.io/instance: pico
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.6
+          image: registry.example.com/pico:0.2.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

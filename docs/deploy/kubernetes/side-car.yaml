@@ -28,7 +28,7 @@ spec:
             preStop:
               sleep: { seconds: 10 }
         - name: pico
-          image: registry.example.com/pico:0.1.6
+          image: registry.example.com/pico:0.2.0
           args:
             - agent
             - http

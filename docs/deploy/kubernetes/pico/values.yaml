@@ -1,5 +1,5 @@
 # The Pico container image. Build it with docs/deploy/package and push it to your registry.
-image: registry.example.com/pico:0.1.6
+image: registry.example.com/pico:0.2.0
 imagePullSecrets: []
 
 server:
