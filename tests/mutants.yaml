@@ -1,7 +1,7 @@
 # Mutation tests: deliberate bugs in core, which show that the simulator's invariants and the law
 # checkers can fail. A bug that an ordinary test detects needs no entry. `.ci/full mutants` builds
-# all mutants into one copy of the source, and activates one at a time with the variable PICO_MUTANT,
-# which a test's child processes must inherit.
+# all mutants into one copy of the source, and activates one at a time with the variable
+# PICO_MUTANT.
 #
 # `find` must occur exactly once in `file`; leading whitespace is not part of it. It must be in the
 # body of a function that returns no closure and is not called in a const context. Keep it short, so

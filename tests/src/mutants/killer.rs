@@ -3,7 +3,7 @@
 use super::instrument::VARIABLE;
 use super::list::Tests;
 use super::tree::Tree;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -29,7 +29,7 @@ pub(super) enum Ended {
     Hung,
 }
 
-/// The test programs and the simulator, built with all mutants.
+/// The test program and the simulator, built with all mutants.
 #[derive(Debug)]
 pub(super) struct Programs {
     executables: BTreeMap<String, PathBuf>,
@@ -38,12 +38,11 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Builds the simulator and the test programs `names`. Cargo prints to standard error.
-    pub(super) fn build(tree: &Tree, names: &BTreeSet<&str>, limits: Limits) -> io::Result<Self> {
-        // Cargo builds `test-pico-sim` with any test program, and `names` can be empty.
+    /// Builds the simulator and the test program `machines`. Cargo prints to standard error.
+    pub(super) fn build(tree: &Tree, limits: Limits) -> io::Result<Self> {
+        // Cargo builds `test-pico-sim` with any test program.
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .args(["test", "--no-run", "--package", "pico-tests", "--test", "machines"])
-            .args(names.iter().flat_map(|name| ["--test", name]))
             .arg("--message-format=json-render-diagnostics")
             .current_dir(tree.sources())
             .env("CARGO_TARGET_DIR", tree.target())
@@ -60,10 +59,9 @@ impl Programs {
     /// Runs `tests` with the named mutant and with the samples of `.ci/run`. Disables proptest's
     /// shrinking and fixes its seed, so that verdicts are reproducible.
     pub(super) fn run_tests(&self, tests: &Tests, mutant: Option<&str>) -> io::Result<Ended> {
-        let (program, filter) = tests.parts();
-        let mut command = self.command(program, mutant)?;
+        let mut command = self.command("machines", mutant)?;
         command
-            .args([&filter, "--include-ignored"])
+            .args([&tests.filter(), "--include-ignored"])
             .env("PICO_EFFORT", "ci")
             .env("PROPTEST_RNG_SEED", "1")
             .env("PROPTEST_MAX_SHRINK_ITERS", "0")

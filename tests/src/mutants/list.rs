@@ -33,8 +33,8 @@ pub enum Killers {
     Simulator(String),
 }
 
-/// Selects tests by name prefix: `DIRECTORY::MODULE` for all tests of a file in `tests/tests/`, or
-/// `DIRECTORY::MODULE::TEST` for some of them.
+/// Selects tests of the program `machines` by name prefix: `DIRECTORY::MODULE` for all tests of a
+/// file in `tests/tests/`, or `DIRECTORY::MODULE::TEST` for some of them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Tests(pub String);
@@ -87,8 +87,8 @@ pub fn flaws(mutants: &[Mutant], root: &Path) -> Vec<String> {
         if mutant.name.is_empty() || !mutant.name.bytes().all(plain) {
             wrong("the name may only contain lowercase letters, digits and hyphens".into());
         }
-        if !FOLDERS.iter().any(|folder| mutant.file.starts_with(folder)) {
-            wrong(format!("{} is not in core or the shell", mutant.file));
+        if !mutant.file.starts_with("core/src/") {
+            wrong(format!("{} is not in core", mutant.file));
         }
         match fs::read_to_string(root.join(&mutant.file)) {
             Ok(source) => drop(instrument(&source, [mutant]).map_err(&mut wrong)),
@@ -138,23 +138,15 @@ impl Tests {
             || folder.join(module).join("mod.rs").is_file()
     }
 
-    /// Returns the name of the test program and the test name filter to pass to it.
-    pub(super) fn parts(&self) -> (&str, String) {
-        let (directory, inside) = self.0.split_once("::").unwrap_or((&self.0, ""));
-        let end = if inside.contains("::") { "" } else { "::" };
-        match directory {
-            "command" | "e2e" | "project" => (directory, format!("{inside}{end}")),
-            "driver" | "library" | "wire" => ("sockets", format!("{}{end}", self.0)),
-            _ => ("machines", format!("{}{end}", self.0)),
-        }
+    /// Returns the test name filter to pass to the test program.
+    pub(super) fn filter(&self) -> String {
+        let is_module = self.0.split("::").count() <= 2;
+        if is_module { format!("{}::", self.0) } else { self.0.clone() }
     }
 }
 
 /// The path of the list of mutants, relative to the repository root.
 const LIST: &str = "tests/mutants.yaml";
-
-/// The folders whose files can have mutants.
-const FOLDERS: [&str; 3] = ["core/src/", "pico/cli/src/", "pico/io/src/"];
 
 #[cfg(test)]
 mod tests {

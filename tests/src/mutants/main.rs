@@ -57,7 +57,7 @@ fn run(cli: &Cli) -> Result<ExitCode, Box<dyn Error>> {
     }
     // The copy has all mutants, so that another selection does not rebuild core.
     let tree = Tree::copy(&root, &cli.work, &all)?;
-    let runner = Runner::build(&tree, &chosen, Limits { run: Duration::from_secs(cli.limit) })?;
+    let runner = Runner::build(&tree, Limits { run: Duration::from_secs(cli.limit) })?;
     let mut err = io::stderr();
     if !cli.no_baseline {
         writeln!(err, "checking that the tests pass without mutants ...")?;

@@ -1,4 +1,4 @@
-//! Mutation testing: checks that the tests detect deliberate bugs (mutants) in core and the shell.
+//! Mutation testing: checks that invariants and laws detect deliberate bugs (mutants) in core.
 //!
 //! `tests/mutants.yaml` lists the mutants and the tests that must kill each one. The `mutants`
 //! binary builds a copy of the source tree that contains all mutants, activates one at a time, and

@@ -36,13 +36,12 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Builds the tests of `mutants` in the copy `tree`.
+    /// Builds the tests in the copy `tree`.
     ///
     /// # Errors
     /// Fails if the copy does not compile.
-    pub fn build(tree: &Tree, mutants: &[Mutant], limits: Limits) -> io::Result<Self> {
-        let names = killers(mutants).0.iter().map(|tests| tests.parts().0).collect();
-        Ok(Self { programs: Programs::build(tree, &names, limits)? })
+    pub fn build(tree: &Tree, limits: Limits) -> io::Result<Self> {
+        Ok(Self { programs: Programs::build(tree, limits)? })
     }
 
     /// Runs the baseline: the tests of `mutants` with no active mutant. Returns a message for each
