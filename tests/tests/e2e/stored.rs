@@ -3,6 +3,8 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod levels;
+
 use crate::hostile::handshake;
 use crate::time_of_day::{library, preload};
 use crate::tokens::{Folder, now};
@@ -42,7 +44,7 @@ pico_sim::once!(
 );
 
 /// The directories in `tests/stored`.
-const RELEASES: [&str; 4] = ["0.1.2", "0.1.3", "0.1.4", "0.1.5"];
+const RELEASES: [&str; 5] = ["0.1.2", "0.1.3", "0.1.4", "0.1.5", "0.1.6"];
 
 /// The releases that have managed objects and backups, which is all but 0.1.2.
 const RELEASES_WITH_OBJECTS: &[&str] = RELEASES.split_at(1).1;
@@ -51,8 +53,8 @@ const RELEASES_WITH_OBJECTS: &[&str] = RELEASES.split_at(1).1;
 /// plain names and an installed service.
 const RELEASES_SINCE_0_1_4: &[&str] = RELEASES.split_at(2).1;
 
-/// The releases that ran at security level 2. Their files include rules with `inherit` and
-/// `shared-cache`, a backup with a tenant that was deleted later, and a forgotten node.
+/// The releases whose files include rules with `inherit` and `shared-cache`, a backup with a tenant
+/// that was deleted later, and a forgotten node.
 const RELEASES_SINCE_0_1_5: &[&str] = RELEASES.split_at(3).1;
 
 /// The unit of the installed service.
@@ -200,22 +202,11 @@ fn service_that_a_release_installed_starts_with_its_password(on: &'static Runtim
 
 fn service_that_a_release_installed_can_be_managed(on: &'static Runtime) {
     for files in RELEASES_SINCE_0_1_4.iter().filter_map(|release| Files::copy(on, release)) {
-        let stub = concat!(env!("CARGO_MANIFEST_DIR"), "/command/setup/stub.sh");
-        symlink(stub, files.path("systemctl")).unwrap();
-        fs::write(files.path("systemctl.out"), "ActiveState=active\n").unwrap();
-        let assert_prints = |verb: &str, arguments: &str, code: i32, expected: &str| {
-            let mut command = on.command();
-            command.env_clear().env("PATH", &files.directory).env("HOME", files.path("home"));
-            command.args(["service", verb, "--user", "--root"]).arg(files.path("root"));
-            let output = command.args(arguments.split(' ')).output().unwrap();
-            let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-            assert!(output.status.code() == Some(code) && text.contains(expected), "{text}");
-        };
-        assert_prints("status", "wiki", 0, "--name=wiki");
+        files.assert_service_prints("status", "wiki", 0, "--name=wiki");
         let without_password =
             "--replace http 8003 --name wiki --connect.url http://127.0.0.1:8002";
-        assert_prints("install", without_password, 2, "PICO_BASIC_AUTH");
-        assert_prints("uninstall", "wiki", 0, "password");
+        files.assert_service_prints("install", without_password, 2, "PICO_BASIC_AUTH");
+        files.assert_service_prints("uninstall", "wiki", 0, "password");
         assert!(!files.path(UNIT).exists());
     }
 }
@@ -417,7 +408,7 @@ struct Files {
     on: &'static Runtime,
     release: &'static str,
     directory: PathBuf,
-    /// The public ports have fixed numbers, so each test needs its own loopback address for them.
+    /// The stored ports have fixed numbers, so each test needs its own loopback address for them.
     ports_address: Ipv4Addr,
     /// When the files were written, in Unix seconds.
     time: u64,
@@ -448,6 +439,7 @@ impl Files {
         let ports_address = Ipv4Addr::new(127, 1, high, low);
         let configuration = read("pico.yaml")
             .replace("9100-9199", &format!("{ports_address}:9100-9199"))
+            .replace("127.0.0.1:900", &format!("{ports_address}:900"))
             .replace("/mnt/stored", here);
         folder.write("pico.yaml", &configuration);
         Some(Self { on, release, directory, ports_address, time, clock_library, _folder: folder })
@@ -465,10 +457,14 @@ impl Files {
         Server::start_as(self.command(), &[&usual, flags].concat())
     }
 
-    /// Starts an agent whose service is the node's admin port.
+    /// Starts an agent whose service is the node's admin port. An HTTP agent declares its endpoint
+    /// public, so only the stored rules refuse clients.
     fn start_agent(&self, server: &Server, protocol: &str, endpoint: &str, token: &str) -> Process {
         let mut command = self.command();
         command.args(["agent", protocol, endpoint, &server.admin.to_string()]);
+        if protocol == "http" {
+            command.arg("--public");
+        }
         command.arg(format!("--connect.url=http://{}", server.upstream));
         let mut agent = Process::start("agent", command.args(["--connect.token-file", token]));
         agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
@@ -513,6 +509,24 @@ impl Files {
         let output = self.command().args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Runs `pico service VERB` for the installed services, with stubs in place of systemd.
+    fn assert_service_prints(&self, verb: &str, arguments: &str, code: i32, expected: &str) {
+        let stub = concat!(env!("CARGO_MANIFEST_DIR"), "/command/setup/stub.sh");
+        for program in ["systemctl", "loginctl"].map(|name| self.path(name)) {
+            if !program.exists() {
+                symlink(stub, program).unwrap();
+            }
+        }
+        fs::write(self.path("systemctl.out"), "ActiveState=active\n").unwrap();
+        let mut command = self.on.command();
+        command.env_clear().env("PATH", &self.directory).env("HOME", self.path("home"));
+        command.env("USER", "alice").current_dir(&self.directory);
+        command.args(["service", verb, "--user", "--root"]).arg(self.path("root"));
+        let output = command.args(arguments.split(' ')).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(code) && text.contains(expected), "{text}");
     }
 
     fn command(&self) -> Command {

@@ -1,0 +1,6 @@
+- { endpoint: team-wiki, methods: GET }
+- { endpoint: team-*, access: public }
+- { endpoint: shop-admin, methods: GET }
+- { endpoint: shop-*, public-paths: /open }
+- { endpoint: preview-docs, methods: GET }
+- { endpoint: preview-*, users-file: preview.users }

@@ -1,0 +1,4 @@
+- { endpoint: preview-vault, passthrough: true, inherit: true }
+- { endpoint: preview-*, users-file: preview.users }
+- { endpoint: vault-web, networks: 127.0.0.0/8 }
+- { endpoint: vault-*, passthrough: true, access: public }
