@@ -309,9 +309,6 @@ func (m *Machine) NextPing() uint64 { return m.heartbeat.sent + 1 }
 // PongDelay returns how long PONGs have recently taken, because of latency or of data before them.
 func (m *Machine) PongDelay() time.Duration { return m.heartbeat.delay }
 
-// PeerSoftware returns the software in the peer's HELLO.
-func (m *Machine) PeerSoftware() string { return m.peer.Software }
-
 // Unanswered reports whether a PING is unanswered, and when the wait for the next PONG began.
 func (m *Machine) Unanswered(token uint64) (since time.Time, unanswered bool) {
 	return m.heartbeat.waitingSince, token > m.heartbeat.answered

@@ -1,7 +1,6 @@
 package tunnel
 
 import (
-	"strings"
 	"time"
 
 	"pico.invalid/pico/internal/reason"
@@ -42,9 +41,6 @@ func (t *Tunnel) ConfirmDrain() {
 func (t *Tunnel) Flush() {
 	t.mu.Lock()
 	defer t.unlock()
-	for _, s := range t.streams {
-		s.prepareForExit()
-	}
 	t.delivery.flushedAt = time.Now()
 	t.probe()
 	t.await(t.delivery.endPing, t.silenceDeadline)
@@ -59,7 +55,6 @@ func (s *Stream) Flush() {
 	if !s.refused && s.writeEndedAt.IsZero() {
 		return
 	}
-	s.prepareForExit()
 	_, inTransit := t.machine.Unanswered(s.dataPing)
 	switch ping := t.probe(); {
 	case !s.raw && s.writeEndedAt.After(t.delivery.flushedAt):
@@ -107,23 +102,12 @@ func (s *Stream) recordEnd() {
 	}
 }
 
-// prepareForExit is for nodes of version 0.1.3, which discard output when they lose its tunnel.
-func (s *Stream) prepareForExit() {
-	if s.tunnel.hasVersion("0.1.3") {
-		s.handOver()
-	}
-}
-
-func (t *Tunnel) hasVersion(version string) bool {
-	return strings.HasSuffix(t.machine.PeerSoftware(), "/"+version)
-}
-
 // handOver leaves the output of a closed TCP connection to the nodes, instead of waiting for the
-// client to close. Nodes deliver the data and the END that precede a service's reset (spec/tcp.md),
-// except in version 0.1.2. A client that is still sending would make a node discard the output.
+// client to close. Nodes deliver the data and the END that precede a service's reset (spec/tcp.md).
+// A client that is still sending would make a node discard the output.
 func (s *Stream) handOver() {
 	if s.closed && s.sent > socketBuffer && s.Request.Method == "CONNECT" && s.tunnel.streams[s.id] != nil &&
-		s.input.Len() == 0 && !s.tunnel.hasVersion("0.1.2") {
+		s.input.Len() == 0 {
 		s.release(reason.ConnectionLost, true)
 		s.tunnel.recordEnd()
 	}
