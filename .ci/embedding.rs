@@ -10,7 +10,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let cluster = pico::testing::Cluster::start(1).await?;
     let url = cluster.url();
     let client = pico::Client::builder().server(&url).token("unchecked").build()?;
-    let listener = client.listen("shop").await?;
+    let listener = client.endpoint("shop").public().listen().await?;
     let app = axum::Router::new().route("/", axum::routing::get(async || "hello"));
     tokio::spawn(axum::serve(listener, app).into_future());
 

@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
         [url, endpoint] => {
             let client = pico::Client::builder().server(url).build()?;
-            axum::serve(client.listen(endpoint).await?, app).await?;
+            axum::serve(client.endpoint(endpoint).public().listen().await?, app).await?;
         }
         [address] => {
             let listener = tokio::net::TcpListener::bind(address).await?;

@@ -11,7 +11,8 @@ async fn the_service_survives_the_crash_of_a_node() -> io::Result<()> {
     let mut cluster = Cluster::start(2).await?;
     let client = cluster.client().build()?;
     let app = Router::new().route("/", get(async || "hello"));
-    tokio::spawn(axum::serve(client.listen("shop").await?, app).into_future());
+    let listener = client.endpoint("shop").public().listen().await?;
+    tokio::spawn(axum::serve(listener, app).into_future());
     assert!(fetch(&cluster).await?.ends_with("hello"));
 
     cluster.kill(0);

@@ -1,4 +1,6 @@
 //! Sends a line to the TCP endpoint `echo`, which `tcp-service` serves, and prints the reply.
+//!
+//! A trial server admits this client from its own machine. For any other server, add a token.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

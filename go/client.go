@@ -105,13 +105,14 @@ func (c *Client) configure(config Config) error {
 // has no deadline. The error then matches both the cause and the context's error. The listener
 // outlives ctx.
 //
-// On a server at security level 3, the endpoint is closed unless a rule admits clients.
+// The endpoint is closed unless a rule or token of the server admits clients. To open it to anyone,
+// use [Client.ListenPublic].
 func (c *Client) Listen(ctx context.Context, endpoint string) (*Listener, error) {
 	return c.listen(ctx, endpoint, "", false)
 }
 
 // ListenPublic is like Listen, but declares that anyone may use the endpoint. The declaration lifts
-// only the default refusal of security level 3. The server's rules and tokens still apply.
+// only the default refusal. The server's rules and tokens still apply.
 func (c *Client) ListenPublic(ctx context.Context, endpoint string) (*Listener, error) {
 	return c.listen(ctx, endpoint, "", true)
 }
@@ -161,7 +162,7 @@ func (c *Client) listen(ctx context.Context, endpoint, suffix string, public boo
 	}()
 	// The name is valid, so this is how a node refuses the kind of endpoint.
 	if suffix == "/tcp/private" && errors.Is(err, ErrConfig) && strings.Contains(err.Error(), "invalid_endpoint") {
-		return nil, fail(ErrConfig, "a private endpoint needs a server of version 0.1.3 or later that requires tokens from agents")
+		return nil, fail(ErrConfig, "a private endpoint needs a server that requires tokens from agents")
 	}
 	if err != nil {
 		return nil, err

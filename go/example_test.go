@@ -15,7 +15,7 @@ import (
 	"pico.invalid/pico"
 )
 
-func ExampleClient_Listen() {
+func ExampleClient_ListenPublic() {
 	client, err := pico.NewClient(pico.Config{
 		Server:         "https://pico.example.com",
 		TokenFile:      "/run/secrets/pico",
@@ -26,7 +26,7 @@ func ExampleClient_Listen() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	listener, err := client.Listen(context.Background(), "shop")
+	listener, err := client.ListenPublic(context.Background(), "shop")
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func ExampleClient_Listen() {
 }
 
 func ExampleClient_ListenTCP() {
-	client, err := pico.NewClient(pico.Config{Server: "https://pico.example.com"})
+	client, err := pico.NewClient(pico.Config{Server: "https://pico.example.com", TokenFile: "/run/secrets/pico"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func ExampleClient_ListenTCP() {
 }
 
 func ExampleClient_Dial() {
-	client, err := pico.NewClient(pico.Config{Server: "https://pico.example.com"})
+	client, err := pico.NewClient(pico.Config{Server: "https://pico.example.com", TokenFile: "/run/secrets/pico"})
 	if err != nil {
 		log.Fatal(err)
 	}

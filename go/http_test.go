@@ -16,7 +16,7 @@ import (
 func serveThroughNode(t *testing.T, handler http.HandlerFunc, flags ...string) *node {
 	t.Parallel()
 	n := startNode(t, flags...)
-	serve(listen(t, newClient(t, Config{Server: n.url})), handler)
+	serve(listen(t, newClient(t, Config{Server: "http://" + n.upstream})), handler)
 	return n
 }
 
@@ -50,16 +50,16 @@ func randomText(size int) string {
 	return string(data)
 }
 
-func TestOnlyAPublicListenerServesAtSecurityLevel3(t *testing.T) {
+func TestOnlyAPublicListenerServesWithoutARule(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, "--security-level=3")
-	c := newClient(t, Config{Server: n.url})
-	closed := listen(t, c)
+	n := startNode(t)
+	closed, err := newClient(t, Config{Server: n.url}).Listen(testContext(t), "shop")
+	check(t, err)
 	serve(closed, echo)
 	n.open(t, "GET /", "\r\n").response(403)
 	closed.Close()
 
-	n = startNode(t, "--security-level=3")
+	n = startNode(t)
 	public, err := newClient(t, Config{Server: n.url}).ListenPublic(testContext(t), "shop")
 	check(t, err)
 	serve(public, echo)
@@ -70,7 +70,7 @@ func TestRemoteAddrIsTheClient(t *testing.T) {
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.RemoteAddr, r.Header.Get("X-Pico-Client"))
 	}
-	for want, flags := range map[string][]string{"127.0.0.1:0": nil, "192.0.2.7:0": {"--proxy.trusted-proxies=127.0.0.0/8"}} {
+	for want, flags := range map[string][]string{"127.0.0.1:0": nil, "192.0.2.7:0": {"--proxy.trusted-proxies=127.0.0.0/8", "--proxy.agents=false"}} {
 		want, flags := want, flags
 		t.Run(want, func(t *testing.T) {
 			c := serveThroughNode(t, handler, flags...).open(t, "GET /",

@@ -115,7 +115,7 @@ func newClient(t *testing.T, config Config) *Client {
 
 func listen(t *testing.T, c *Client) *Listener {
 	t.Helper()
-	l, err := c.Listen(testContext(t), "shop")
+	l, err := c.ListenPublic(testContext(t), "shop")
 	check(t, err)
 	return l
 }

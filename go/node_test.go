@@ -21,7 +21,8 @@ import (
 
 var httpClient = &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
 
-// node is a "pico server" process that accepts agents on its proxy port.
+// node is a "pico server" process that accepts agents on its proxy port. It has a public URL, so it
+// is not a trial server, and serves only the endpoints that are declared public.
 type node struct {
 	url, proxy, upstream, admin, gossip string
 	process                             *os.Process
@@ -123,6 +124,11 @@ func writeFile(t *testing.T, contents string) string {
 	path := filepath.Join(t.TempDir(), "file")
 	check(t, os.WriteFile(path, []byte(contents), 0o600))
 	return path
+}
+
+// openTCP returns the flag that lets clients without a token connect to all TCP endpoints.
+func openTCP(t *testing.T) string {
+	return "--proxy.endpoints-file=" + writeFile(t, "- { endpoint: '*', access: public }")
 }
 
 var signingKey = []byte(randomText(32))

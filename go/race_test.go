@@ -21,7 +21,7 @@ func frozenAtFirst(count int32, n *node, addresses chan<- string) func(context.C
 
 func TestListenAndDialPassFrozenNodes(t *testing.T) {
 	t.Parallel()
-	n, addresses := startNode(t), make(chan string, 100)
+	n, addresses := startNode(t, openTCP(t)), make(chan string, 100)
 	agent := newClient(t, Config{Server: "http://pico.test", DialContext: frozenAtFirst(1, n, addresses)})
 	l, err := agent.ListenTCP(context.Background(), "db")
 	check(t, err)
@@ -54,7 +54,7 @@ func TestContextEndsTheWaitForABlockedDialer(t *testing.T) {
 func TestDialOverTLSPassesAFrozenNodeAndReachesTheServiceOnce(t *testing.T) {
 	t.Parallel()
 	file, config := newCertificate(t)
-	n, addresses := startNode(t, "--proxy.tls.cert="+file), make(chan string, 100)
+	n, addresses := startNode(t, openTCP(t), "--proxy.tls.cert="+file), make(chan string, 100)
 	l, err := newClient(t, Config{Server: "https://" + n.proxy, TLS: config}).ListenTCP(testContext(t), "db")
 	check(t, err)
 	c := newClient(t, Config{Server: "https://pico.test", TLS: config, DialContext: frozenAtFirst(1, n, addresses)})

@@ -15,7 +15,7 @@ import (
 // forBothEnds runs a test twice, with each end of a TCP connection as the first argument.
 func forBothEnds(t *testing.T, test func(t *testing.T, a, b Conn, ownerOfA *Client)) {
 	t.Parallel()
-	n := startNode(t)
+	n := startNode(t, openTCP(t))
 	for _, name := range []string{"dialed", "accepted"} {
 		t.Run(name, func(t *testing.T) {
 			agent, client := newClient(t, Config{Server: n.url}), newClient(t, Config{Server: n.url})
@@ -136,7 +136,7 @@ func TestPrivateEndpointAdmitsOnlyItsUser(t *testing.T) {
 
 func TestExitAfterCloseDeliversToAStalledReader(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
+	n := startNode(t, openTCP(t))
 	readers := map[io.Reader]int{}
 	for _, name := range []string{"listener-first", "connection-first"} {
 		c := newClient(t, Config{Server: n.url})
@@ -194,7 +194,7 @@ func TestAddressesAndEdgeCasesAreThoseOfASocket(t *testing.T) {
 
 func TestDialContextFitsAnHTTPTransport(t *testing.T) {
 	t.Parallel()
-	c := newClient(t, Config{Server: startNode(t).url})
+	c := newClient(t, Config{Server: startNode(t, openTCP(t)).url})
 	l, err := c.ListenTCP(testContext(t), "api")
 	check(t, err)
 	serve(l, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Host) })
@@ -210,7 +210,7 @@ func TestDialContextFitsAnHTTPTransport(t *testing.T) {
 
 func TestClosingTheListenerDoesNotResetAReaderThatStillSends(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
+	n := startNode(t, openTCP(t))
 	l, err := newClient(t, Config{Server: n.url}).ListenTCP(testContext(t), "db")
 	check(t, err)
 	reader, conn := connectTCP(t, newClient(t, Config{Server: n.url}), l)

@@ -19,7 +19,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	listener, err := client.Listen(ctx, "shop")
+	listener, err := client.ListenPublic(ctx, "shop")
 	if err != nil {
 		log.Fatal(err)
 	}
