@@ -54,7 +54,6 @@ class Values(unittest.TestCase):
                 "init",
                 "example.com",
                 "--accept-terms",
-                "--security-level=3",
                 "--address=192.0.2.1",
                 "--web-server=none",
                 "--dir",

@@ -10,7 +10,6 @@ server:
     hosts: [example.com, "*.example.com"]
     tlsSecret: pico-tls
   config:
-    security-level: 3
     proxy:
       public-url: https://*.example.com
       # Agents and users' commands share the Ingress with clients.

@@ -7,5 +7,3 @@ server:
     tokens: pico-tokens
   service:
     type: LoadBalancer
-  config:
-    security-level: 3

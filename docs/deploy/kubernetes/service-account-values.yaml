@@ -3,8 +3,6 @@
 server:
   storage:
     enabled: true
-  config:
-    security-level: 3
   automountServiceAccountToken: true
   tokenRules:
     upstream:

@@ -11,7 +11,7 @@ connect:
 listeners:
   - endpoint: my-endpoint
     addr: 3000
-# A server at security level 3 keeps the endpoint closed unless it is public or protected.
+# The endpoint is closed until you protect it, or uncomment these lines to let anyone use it.
 #    access:
 #      public: true
 

@@ -2,8 +2,8 @@
 # `man pico-server`.
 # After a change: pico config check /etc/pico/server.yaml && systemctl restart pico-server
 #
-# For a public server with automatic HTTPS, run `pico init DOMAIN --security-level 3 --dir /etc/pico`
-# instead of editing this file. The service then reads /etc/pico/pico.yaml.
+# For a public server with automatic HTTPS, run `pico init DOMAIN --dir /etc/pico` instead of
+# editing this file. The service then reads /etc/pico/pico.yaml.
 
 # Keeps token revocations across restarts. systemd creates this directory.
 state-dir: /var/lib/pico

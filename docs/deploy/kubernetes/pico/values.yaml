@@ -22,7 +22,6 @@ server:
   # Configuration for `pico server` (spec/configuration.md). Write dotted keys as nested maps.
   # `helm install` sets cluster.name to RELEASE.NAMESPACE, and upgrades keep the name. With
   # `helm template` or Argo CD, the name is `pico` unless you set it here.
-  # For a new installation, set `security-level: 3` (docs/security-levels.md).
   config: {}
   # For each port, a list of rules that accept tokens from identity providers (docs/oidc.md).
   tokenRules:
@@ -30,6 +29,11 @@ server:
     proxy: []
     admin: []
   # The contents of proxy.endpoints-file: custom domains and access control (docs/rules.md).
+  # If the proxy port is on a private network, one rule lets its clients call every HTTP endpoint:
+  #   endpointRules:
+  #     - { endpoint: '*', networks: [10.0.0.0/8] }
+  # That rule also limits public endpoints to those networks, and a TCP endpoint without tokens needs
+  # a rule of its own (docs/cluster.md#admit-every-client-of-a-private-network).
   endpointRules: []
   # Mounts the pod's token and the API server's CA in /var/run/secrets/kubernetes.io/serviceaccount.
   # An issuer rule needs both to fetch the keys of this Kubernetes cluster.
@@ -91,8 +95,8 @@ server:
 
 agent:
   # The services to expose, each with an `endpoint` ID and the service's `addr`. If the list is
-  # empty, no agent is installed. At security level 3, a listener also needs
-  # `access: { public: true }`, a protection or an endpoint rule.
+  # empty, no agent is installed. An HTTP endpoint is closed unless its listener has
+  # `access: { public: true }` or a protection, or an endpoint rule admits clients.
   listeners: []
   replicas: 2
   # Configuration for `pico agent start`. connect.url defaults to the server of this Helm release,
