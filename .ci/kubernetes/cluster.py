@@ -19,6 +19,7 @@ from nameserver import NameServer
 IMAGE, RELEASED_IMAGE = "pico:current", "pico:released"
 ACME_DIRECTORY = f"https://{NODE}:14000/dir"
 APP = f"{NODE}:3000"
+SHOP = {"endpoint": "shop", "addr": APP, "access": {"public": True}}
 
 
 class App(http.server.BaseHTTPRequestHandler):

@@ -6,7 +6,7 @@ import re
 import unittest
 
 import apiserver
-from cluster import ACME_DIRECTORY, APP, IMAGE, Release, cluster
+from cluster import ACME_DIRECTORY, APP, IMAGE, SHOP, Release, cluster
 from host import DEPLOY, NODE, PICO, CommandError, run, start, until
 from kubelet import Pod
 
@@ -252,7 +252,7 @@ class OtherServers(unittest.TestCase):
         release.deploy(
             values={
                 "image": IMAGE,
-                "agent": {"replicas": 1, "listeners": [{"endpoint": "shop", "addr": APP}]},
+                "agent": {"replicas": 1, "listeners": [SHOP]},
                 "server": {
                     "replicas": 1,
                     "secrets": {"tls": "tls"},

@@ -11,10 +11,12 @@ from collections.abc import Callable, Iterator
 import apiserver
 import yaml
 from apiserver import Object
-from cluster import ACME_DIRECTORY, APP, IMAGE, RELEASED_IMAGE, Release, cluster
+from cluster import ACME_DIRECTORY, IMAGE, RELEASED_IMAGE, SHOP, Release, cluster
 from host import PICO, CommandError, run, until
 
 RELEASED_CHART = "released-chart"
+# The chart of 0.1.4, whose installations can have lost ports of their Service.
+OLD_CHART = "old-chart"
 
 
 @contextlib.contextmanager
@@ -74,7 +76,7 @@ class UnderTraffic(unittest.TestCase):
                 **server,
             },
             "agent": {
-                "listeners": [{"endpoint": "shop", "addr": APP}],
+                "listeners": [SHOP],
                 "secrets": {"token": "agent"},
             },
         }
@@ -148,7 +150,7 @@ class Ports(unittest.TestCase):
         for installer, upgrader in [("helm3", "helm3"), ("helm3", "helm"), ("helm", "helm")]:
             release = Release(f"ports-{installer}-{upgrader}", installer)
             balancer = "--set=server.service.type=LoadBalancer"
-            release.deploy(balancer, chart=RELEASED_CHART)
+            release.deploy(balancer, chart=OLD_CHART)
             address = release.service()["clusterIP"]
             release.helm = upgrader
             for flags, expected, needs_force in steps:
@@ -161,8 +163,8 @@ class Ports(unittest.TestCase):
     def test_a_release_that_has_lost_ports_upgrades_with_a_warning(self) -> None:
         release = Release("lost-ports", "helm3")
         ports = "--set=server.config.proxy.ports=20000"
-        release.deploy(chart=RELEASED_CHART)
-        release.deploy(ports, chart=RELEASED_CHART)
+        release.deploy(chart=OLD_CHART)
+        release.deploy(ports, chart=OLD_CHART)
         advice = re.search(r"with: (--force .*=\d+)", release.deploy(ports))
         assert advice
         self.assertNotIn("WARNING", release.deploy(ports, *advice[1].split()))
@@ -174,9 +176,9 @@ class Agents(unittest.TestCase):
         release = Release("plain-server")
         service = {"metadata": {"name": "pico"}, "spec": {"ports": [{"port": 8002}]}}
         apiserver.create(f"{release.api}/services", service)
-        agent = {"listeners": [{"endpoint": "shop", "addr": APP}], "secrets": {"token": "agent"}}
+        agent = {"listeners": [SHOP], "secrets": {"token": "agent"}}
         values = {"server": {"replicas": 0}, "agent": agent}
-        release.deploy(values=values, chart=RELEASED_CHART)
+        release.deploy(values=values, chart=OLD_CHART)
         release.deploy(values=values)
         data = apiserver.get(f"{release.api}/configmaps/pico-agent")["data"]
         self.assertEqual(yaml.safe_load(data["agent.yaml"])["connect"]["url"], "http://pico:8002")
