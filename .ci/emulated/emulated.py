@@ -39,7 +39,7 @@ def login(pico: Program, node: Node) -> None:
 
 
 def http_service(pico: Program, node: Node) -> None:
-    agent = pico.start("http", str(serve(pico.stack, Echo)), "--json")
+    agent = pico.start("http", "--public", str(serve(pico.stack, Echo)), "--json")
     endpoint = agent.expect(event="online")["endpoint"]
     assert node.request(endpoint, "/", BODY) == (200, BODY)
     agent.interrupt()
@@ -51,7 +51,7 @@ def folder(pico: Program, node: Node) -> None:
     (site / "sub").mkdir(parents=True)
     (site / "sub" / "a b.bin").write_bytes(BODY)
     (site / ".env").write_text("secret")
-    agent = pico.start("http", "./my site", "--json")
+    agent = pico.start("http", "--public", "./my site", "--json")
     endpoint = agent.expect(event="online")["endpoint"]
     assert node.request(endpoint, "/sub/a%20b.bin") == (200, BODY)
     for path in ["/.env", "/sub%5c..%5c..%5cca.key", "/NUL", "/sub/a%20b.bin::$DATA"]:
@@ -106,7 +106,7 @@ def standard_input(pico: Program, node: Node) -> None:
 
 
 def local_time(pico: Program, _: Node) -> None:
-    agent = pico.start("http", str(serve(pico.stack, Echo)))
+    agent = pico.start("http", "--public", str(serve(pico.stack, Echo)))
     line = agent.lines.get(timeout=TIMEOUT) or ""
     printed = datetime.fromisoformat(line[:19] + "+09:00")
     assert abs(time.time() - printed.timestamp()) < 3600, line
@@ -119,7 +119,7 @@ def hidden_files(pico: Program, node: Node) -> None:
         (pico.directory / "site" / name).write_text("text")
     for name in ["hidden.txt", "private"]:
         wine(pico).run("attrib", "+h", rf"site\{name}")
-    agent = pico.start("http", r".\site", "--json")
+    agent = pico.start("http", "--public", r".\site", "--json")
     endpoint = agent.expect(event="online")["endpoint"]
     paths = ["/shown.txt", "/hidden.txt", "/private/a.txt"]
     assert [node.request(endpoint, path)[0] for path in paths] == [200, 404, 404]
@@ -132,7 +132,7 @@ def system_proxy(pico: Program, node: Node) -> None:
     set_value(pico, INTERNET_SETTINGS, "ProxyEnable", "REG_DWORD", "1")
     server = ["--connect.url", f"https://{REMOTE_NAME}:{node.port}"]
     access = ["--connect.token", node.invite.strip(), "--connect.tls.root-cas", "ca.pem"]
-    agent = pico.start("http", str(serve(pico.stack, Echo)), "--json", *server, *access)
+    agent = pico.start("http", "--public", str(serve(pico.stack, Echo)), "--json", *server, *access)
     assert agent.expect(event="proxy")["from"] == "system settings"
     assert node.request(agent.expect(event="online")["endpoint"], "/", b"a") == (200, b"a")
     agent.interrupt()
@@ -142,7 +142,7 @@ def system_proxy(pico: Program, node: Node) -> None:
 
 
 def service(pico: Program, node: Node) -> None:
-    pico.run("service", "install", "http", str(serve(pico.stack, Echo)), "--name", "shop")
+    pico.run("service", "install", "http", str(serve(pico.stack, Echo)), "--name", "shop", "--public")
     deadline = time.monotonic() + TIMEOUT
     while node.request("ann-shop", "/", b"a") != (200, b"a"):
         assert time.monotonic() < deadline, pico.run("service", "status", "shop")
@@ -157,7 +157,7 @@ def certificate_store(pico: Program, node: Node) -> None:
     port = serve(pico.stack, Echo, issue_chain(pico.stack, pico.directory))
 
     def status(*flags: str) -> int:
-        agent = pico.start("http", f"https://localhost:{port}", "--json", *flags)
+        agent = pico.start("http", "--public", f"https://localhost:{port}", "--json", *flags)
         status, _ = node.request(agent.expect(event="online")["endpoint"], "/", b"a")
         agent.interrupt()
         return status

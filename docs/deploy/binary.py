@@ -135,7 +135,7 @@ def run_under_load(pico, scratch):
     def node(numbers, *more):
         names = ("proxy", "upstream", "admin", "gossip")
         places = [f"--{name}.bind-addr=127.0.0.1:{port}" for name, port in zip(names, numbers)]
-        start("server", *places, "--drain-delay=0s", *more)
+        start("server", *places, f"--state-dir={scratch}/state-{numbers[0]}", "--drain-delay=0s", *more)
         get(numbers[2], "/ready")
 
     subprocess.run([pico, "cert", "server", "127.0.0.1", "--dir", scratch], env={}, check=True,
@@ -148,8 +148,8 @@ def run_under_load(pico, scratch):
     try:
         node(plain)
         node(safe, f"--cluster.join=127.0.0.1:{plain[3]}", *shown)
-        start("agent", "http", "plain", place, f"--connect.url=http://127.0.0.1:{plain[1]}")
-        start("agent", "http", "safe", place, f"--connect.url=https://127.0.0.1:{safe[1]}",
+        start("agent", "http", "plain", place, "--public", f"--connect.url=http://127.0.0.1:{plain[1]}")
+        start("agent", "http", "safe", place, "--public", f"--connect.url=https://127.0.0.1:{safe[1]}",
               f"--connect.{trust}", "--connect.tunnels=1")
         for endpoint in ["safe"] + ["plain"] * 1000:
             get(plain[0], "/", endpoint)

@@ -142,7 +142,7 @@ class Node:
             command += [f"--{name}.bind-addr", f"127.0.0.1:{getattr(self, name)}"]
         command += ["--gossip.bind-addr", f"127.0.0.1:{self.gossip}"]
         command += ["--cluster.node-id", f"node-{number}", "--upstream.heartbeat", HEARTBEAT]
-        command += more
+        command += ["--state-dir", tempfile.mkdtemp(dir=FOLDER), *more]
         if join:
             command += ["--cluster.join", f"127.0.0.1:{join.gossip}"]
         self.pid = start(*command)
@@ -152,8 +152,10 @@ class Node:
         name = os.path.join(FOLDER, f"{self.proxy}.{len(PROCESSES)}.yaml")
         with open(name, "w") as file:
             file.write("listeners:\n")
-            file.writelines(f"  - {{endpoint: {endpoint}, protocol: {protocol}, addr: '127.0.0.1:{PORT}'}}\n"
-                            for endpoint in endpoints)
+            keys = f"protocol: {protocol}, addr: '127.0.0.1:{PORT}'"
+            if protocol != "tcp":
+                keys += ", access: {public: true}"
+            file.writelines(f"  - {{endpoint: {endpoint}, {keys}}}\n" for endpoint in endpoints)
         url = f"http://127.0.0.1:{port or self.upstream}"
         rest = ["--connect.url", url, "--connect.heartbeat", HEARTBEAT, "--log.level", "error"]
         return start(self.pico, "agent", "start", "--config", name, *rest)

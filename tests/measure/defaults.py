@@ -10,7 +10,7 @@ Every system consists of two processes, and uses TLS 1.3 from the client and bet
   nginx           two nginx proxies, each with one worker and without logs
   haproxy         two HAProxy processes, each with one thread and without logs
   haproxy-h2      the same, joined by HTTP/2
-  pico            `pico server` and `pico http` with their defaults, which log every request
+  pico            `pico server --state-dir` and `pico http --public`, which log every request
   other           the same, with the binary OTHER
   pico-init       a server from `pico init`, and `pico http` as a user who has logged in
   pico-terminal   the same, with `pico http` in a terminal, which enables its screen and inspector
@@ -166,8 +166,9 @@ class Lab:
     def pico(self, pico: str) -> System:
         ports = {name: free_port() for name in ("proxy", "upstream", "admin", "gossip")}
         addresses = [f"--{name}.bind-addr=127.0.0.1:{port}" for name, port in ports.items()]
-        node = self.start(pico, "server", *addresses, *self.tls_flags("proxy"), *self.tls_flags("upstream"))
-        agent = self.start(pico, "http", f"127.0.0.1:{self.service}", "--name", ENDPOINT,
+        node = self.start(pico, "server", *addresses, f"--state-dir=state-{ports['proxy']}",
+                          *self.tls_flags("proxy"), *self.tls_flags("upstream"))
+        agent = self.start(pico, "http", f"127.0.0.1:{self.service}", "--name", ENDPOINT, "--public",
                            f"--connect.url=https://127.0.0.1:{ports['upstream']}",
                            f"--connect.tls.root-cas={self.ca}")
         return System(ports["proxy"], (node, agent))
@@ -178,7 +179,7 @@ class Lab:
         addresses.append(f"--proxy.redirect-addr=127.0.0.1:{free_port()}")
         name = f"server-{ports['proxy']}"
         # The certificate file covers all names, so the node needs no CA. This one does not exist.
-        self.run(pico, "init", DOMAIN, "--security-level=2", "--accept-terms", "--address=127.0.0.1",
+        self.run(pico, "init", DOMAIN, "--accept-terms", "--address=127.0.0.1",
                  "--web-server=none", f"--dir={name}", f"--acme.directory=https://127.0.0.1:{free_port()}",
                  *addresses)
         config = f"--config={name}/pico.yaml"
@@ -187,8 +188,8 @@ class Lab:
         url = f"--url=https://127.0.0.1:{ports['proxy']}"
         invite = self.run(pico, "invite", "alice", config, url, f"--root-cas={self.ca}").strip()
         self.run(pico, "login", invite, f"--profile={name}")
-        agent = self.start(pico, "http", f"127.0.0.1:{self.service}", "--name=web", f"--profile={name}",
-                           terminal=open_terminal() if has_terminal else None)
+        agent = self.start(pico, "http", f"127.0.0.1:{self.service}", "--name=web", "--public",
+                           f"--profile={name}", terminal=open_terminal() if has_terminal else None)
         return System(ports["proxy"], (node, agent))
 
     def served_requests(self) -> int:

@@ -66,7 +66,7 @@ def main(args: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     service = start(stack, args.benchmark, "127.0.0.1:0", stdout=subprocess.PIPE)
     assert service.stdout
     agent = start(stack, args.pico, "agent", "http", "agent", service.stdout.readline().strip(),
-                  f"--connect.url={url}", "--quiet")
+                  f"--connect.url={url}", "--public", "--quiet")
     cases = {"embedded": [start(stack, args.benchmark, url, "embedded")], "agent": [service, agent]}
     for endpoint in cases:
         wait_until_online(ports["proxy"], endpoint)

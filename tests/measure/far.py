@@ -86,6 +86,7 @@ class Link:
         """Starts a node on the near side and an agent on the far side. Returns the proxy port."""
         ports = {"proxy": "127.0.0.1", "upstream": NEAR, "admin": "127.0.0.1", "gossip": "127.0.0.1"}
         flags = [f"--{port}.bind-addr={address}:0" for port, address in ports.items()]
+        flags.append("--proxy.public-url=http://*.pico.test")
         with self.near:
             line = [ARGS.pico, "server", "--log.format", "json", *flags]
             server = self.start(*line, stderr=subprocess.PIPE)
@@ -97,7 +98,7 @@ class Link:
         threading.Thread(target=lambda: list(server.stderr), daemon=True).start()
         url = f"http://{NEAR}:{found['upstream']}"
         with self.far:
-            line = [ARGS.pico, "agent", "http", "far", str(SERVICE), "--connect.url", url]
+            line = [ARGS.pico, "agent", "http", "far", str(SERVICE), "--public", "--connect.url", url]
             agent = self.start(*line, stdout=subprocess.PIPE)
         while "online" not in agent.stdout.readline():
             pass

@@ -96,7 +96,7 @@ class Fleet:
 
     def start_agents(self) -> None:
         for agent in range(self.args.agents):
-            listeners = [{"endpoint": f"customer-{number}", "addr": SERVICE_PORT}
+            listeners = [{"endpoint": f"customer-{number}", "addr": SERVICE_PORT, "access": {"public": True}}
                          for number in range(agent, self.args.endpoints, self.args.agents)]
             config = self.folder / f"agent-{agent}.yaml"
             config.write_text(json.dumps({"listeners": listeners}))

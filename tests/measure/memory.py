@@ -160,7 +160,7 @@ class Deployment:
         if round_trip:
             address = f"127.0.0.1:{link(self.stack, address, round_trip, bits)}"
         agent = start(self.stack, ARGUMENTS.pico, "agent", "http", endpoint, str(self.service),
-                      "--json", f"--connect.url=http://{address}", "--connect.tunnels=1",
+                      "--public", "--json", f"--connect.url=http://{address}", "--connect.tunnels=1",
                       f"--memory-limit={self.limit}", "--log.level=error", stdout=subprocess.PIPE)
         assert agent.stdout and any("online" in line for line in agent.stdout)
         background(list, agent.stdout)

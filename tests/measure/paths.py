@@ -167,6 +167,7 @@ def start_nodes(stack: contextlib.ExitStack, folder: Path) -> None:
         if index == ARGUMENTS.nodes - 1:
             ports["upstream"] = f"{OWNER}:{UPSTREAM}"
         flags += [f"--{port}.bind-addr={address}" for port, address in ports.items()]
+        flags.append(f"--proxy.endpoints-file={folder}/endpoints.yaml")
         start(stack, ARGUMENTS.pico, "server", "--workers=1", "--log.level=error", *flags)
 
 
@@ -178,6 +179,7 @@ def deploy(client_wire: Wire, agent_wire: Wire) -> Iterator[Network]:
         connect(stack, "back", {OWNER: cloud, HOME: home}, agent_wire)
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (folder / "body").write_bytes(bytes(BODY_BYTES))
+        (folder / "endpoints.yaml").write_text("- { endpoint: raw, access: public }\n")
         with cloud:
             Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
             start_nodes(stack, folder)
@@ -186,8 +188,8 @@ def deploy(client_wire: Wire, agent_wire: Wire) -> Iterator[Network]:
             service = stack.enter_context(http.server.ThreadingHTTPServer(("", SERVICE), Service))
             threading.Thread(target=service.serve_forever, daemon=True).start()
             stack.callback(service.shutdown)
-            for protocol, endpoint in (("http", "app"), ("tcp", "raw")):
-                start(stack, ARGUMENTS.pico, "agent", protocol, endpoint, str(SERVICE), "--json",
+            for listener in (("http", "app", "--public"), ("tcp", "raw")):
+                start(stack, ARGUMENTS.pico, "agent", *listener, str(SERVICE), "--json",
                       f"--connect.url=http://{OWNER}:{UPSTREAM}", "--connect.tunnels=1",
                       "--log.level=error", stdout=subprocess.DEVNULL)
         network = Network(client, folder)

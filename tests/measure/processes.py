@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import subprocess
+import tempfile
 from collections.abc import Iterable
 
 Process = subprocess.Popen[str]
@@ -20,8 +21,10 @@ def start(stack: contextlib.ExitStack, *command: str, stdout: int | None = None,
 def start_node(stack: contextlib.ExitStack, pico: str, *flags: str) -> tuple[Process, dict[str, str]]:
     """Starts a node on free ports. Returns the node, and the addresses of its ports by name."""
     ports = [f"--{port}.bind-addr=127.0.0.1:0" for port in PORTS]
-    node = start(stack, pico, "server", *ports, *flags, "--workers=1", "--log.format=json",
-                 "--log.level=warn,process=info", stderr=subprocess.PIPE)
+    # Without a state directory, the node would be a trial server.
+    state = stack.enter_context(tempfile.TemporaryDirectory())
+    node = start(stack, pico, "server", *ports, *flags, f"--state-dir={state}", "--workers=1",
+                 "--log.format=json", "--log.level=warn,process=info", stderr=subprocess.PIPE)
     assert node.stderr
     addresses: dict[str, str] = {}
     while not addresses.keys() >= set(PORTS):

@@ -57,7 +57,7 @@ def main(stack: contextlib.ExitStack) -> None:
                                f"--proxy.endpoints-file={folder}/rules.yaml")
     for number in range(ENDPOINTS):
         agent = start(stack, arguments.pico, "agent", "http", f"app-{number}", node["admin"], "--json",
-                      f"--connect.url=http://{node['upstream']}", stdout=subprocess.PIPE)
+                      "--public", f"--connect.url=http://{node['upstream']}", stdout=subprocess.PIPE)
         assert agent.stdout and any("online" in line for line in agent.stdout)
     visit(node["proxy"], 20_000, 1)
     before = peak_mib(process.pid)

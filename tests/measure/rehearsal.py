@@ -230,7 +230,7 @@ def write_files(directory: Path, heartbeat: str, tunnels: int, drain_delay: str)
         "drain-delay": drain_delay, "grace-period": f"{GRACE_PERIOD}s", "workers": 2}))
     (directory / "agent.yaml").write_text(json.dumps({
         "connect": {"url": "http://pico.test:8002", "heartbeat": heartbeat, "tunnels": tunnels},
-        "listeners": [{"endpoint": "shop", "addr": "127.0.0.1:3000"}]}))
+        "listeners": [{"endpoint": "shop", "addr": "127.0.0.1:3000", "access": {"public": True}}]}))
 
 
 def measure(directory: Path, failure: str) -> dict[str, float]:

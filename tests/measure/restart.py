@@ -219,7 +219,6 @@ class Deployment:
         seeds = [f"127.0.0.{other}:{self.gossip}" for other in (1, 2, 3) if is_cluster]
         state = "/var/lib/pico" if self.options.mode == "package" else self.directory / f"state-{node}"
         file.write_text(f"""
-security-level: 2
 log.level: warn
 state-dir: {state}
 proxy:
@@ -286,7 +285,7 @@ cluster: {{ keys-file: {keys}/cluster.keys, join: {seeds} }}
         invite = await self.run(self.pico, "invite", "alice", "--config", str(self.config), "--url", url)
         await self.run(self.pico, "login", stdin=invite)
         agent = str((self.options.agent or self.options.pico).resolve())
-        await self.start("web", agent, "agent", "http", "alice-web", f"127.0.0.1:{http}")
+        await self.start("web", agent, "agent", "http", "alice-web", f"127.0.0.1:{http}", "--public")
         await self.start("shell", agent, "agent", "tcp", "alice-shell", f"127.0.0.1:{shell}", "--private")
         await self.start("tcp", agent, "agent", "tcp", "alice-tcp", f"127.0.0.1:{http}", "--public-port")
         await self.start("udp", agent, "agent", "udp", "alice-udp", f"127.0.0.1:{udp}", "--public-port")

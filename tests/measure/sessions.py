@@ -134,9 +134,11 @@ class Rig:
                  for port in ("proxy", "upstream", "admin", "gossip")]
         seeds = [f"--cluster.join={self.address(f'gossip-{other}')}" for other in NODES]
         self.start(f"node-{node}", self.pico, "server", f"--cluster.node-id=node-{node}",
-                   *ports, *seeds, ready="listening")
+                   *ports, *seeds, "--proxy.endpoints-file=endpoints.yaml", ready="listening")
 
     def start_cluster(self) -> None:
+        rules = [f"- {{ endpoint: {name}, access: public }}\n" for name in ("ssh", "db")]
+        (self.folder / "endpoints.yaml").write_text("".join(rules))
         for node in NODES:
             self.start_node(node)
         lines = ["global", "maxconn 200", "defaults", "mode tcp", "option redispatch 1",

@@ -25,9 +25,11 @@ import statistics
 import struct
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 from processes import start
 
@@ -113,7 +115,9 @@ def serve(port: int, echoes: bool) -> None:
 
 def start_tunnel(stack: contextlib.ExitStack, pico: str, link: Link, node_flags: list[str],
                  agent_flags: list[str]) -> None:
-    start(stack, pico, "server", "--log.level=off", *node_flags)
+    rules = Path(stack.enter_context(tempfile.TemporaryDirectory()), "endpoints.yaml")
+    rules.write_text("- { endpoint: echo, access: public }\n")
+    start(stack, pico, "server", "--log.level=off", f"--proxy.endpoints-file={rules}", *node_flags)
     with link.home():
         serve(ECHO_PORT, echoes=True)
         start(stack, pico, "agent", "tcp", "echo", f"127.0.0.1:{ECHO_PORT}", "--log.level=off",

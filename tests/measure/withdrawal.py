@@ -54,7 +54,7 @@ def change_rule(admin: str, token: str, method: str, rule: object) -> float:
 
 
 def start_agent(stack: contextlib.ExitStack, upstream: str, endpoint: str, service: str) -> None:
-    agent = start(stack, ARGUMENTS.pico, "agent", "http", endpoint, service, "--json",
+    agent = start(stack, ARGUMENTS.pico, "agent", "http", endpoint, service, "--public", "--json",
                   f"--connect.url=http://{upstream}", "--log.level=error", stdout=subprocess.PIPE)
     assert agent.stdout and any("online" in line for line in agent.stdout)
 

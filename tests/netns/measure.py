@@ -116,6 +116,7 @@ class Node:
         ports = ["--proxy.bind-addr", f"{at}:8001", "--upstream.bind-addr", f"{at}:8002"]
         ports += ["--admin.bind-addr", f"{at}:8003", "--gossip.bind-addr", f"{at}:8004"]
         ports += ["--cluster.insecure", "true", "--cluster.node-id", f"node-{number}"]
+        ports += ["--proxy.public-url", "http://*.pico.test"]
         if number > 1:
             ports += ["--cluster.join", f"{address(1)}:8004"]
         command = ["ip", "netns", "exec", f"pico-{number}", pico(number), "server"]
@@ -196,7 +197,7 @@ def change(run):
     # Wait for earlier gossip to settle, so that this change spreads on its own.
     time.sleep(QUIET)
     endpoint, ear = f"change-{run}-", Ear()
-    command = ["ip", "netns", "exec", "pico-1", pico(1), "agent", "http", endpoint, "9"]
+    command = ["ip", "netns", "exec", "pico-1", pico(1), "agent", "http", endpoint, "9", "--public"]
     command += ["--connect.url", f"http://{address(1)}:8002"]
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     agent = subprocess.Popen(command, **quiet)
@@ -247,7 +248,7 @@ class Users:
         self.within = ["ip", "netns", "exec", f"pico-{nodes[0]}"]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         service = [sys.executable, "-m", "http.server", "9", "--directory", EMPTY]
-        agent = [pico(nodes[0]), "agent", "http", "web", "127.0.0.1:9"]
+        agent = [pico(nodes[0]), "agent", "http", "web", "127.0.0.1:9", "--public"]
         agent += ["--connect.url", f"http://{address(nodes[0])}:8002"]
         self.served = [subprocess.Popen(self.within + line, **quiet) for line in (service, agent)]
         self.nodes, self.seconds, self.clients = nodes, seconds, []
