@@ -117,7 +117,7 @@ impl LocalNode {
             self.config_value("proxy.public-url").map(|url| url.trim_end_matches('/').into());
         configured.or_else(|| {
             let wildcard = self.acme_domains().find(|name| name.starts_with("*."))?;
-            Some(https_url(wildcard, self.server.node.redirect.unwrap_or(self.server.proxy.port())))
+            Some(https_url(wildcard, self.server.node.https_port.unwrap_or(self.server.proxy.port())))
         })
     }
 
@@ -132,7 +132,7 @@ impl LocalNode {
     pub(super) fn profile(&self, url: Option<&str>) -> Option<Profile> {
         let public_url = self.public_url();
         let proxy_url = public_url.as_ref().map(|url| url.replacen("*.", "", 1));
-        let is_shared = self.server.node.agents_at_proxy;
+        let is_shared = self.server.node.agents_on_proxy_port;
         let url = match url {
             Some(url) => url.to_owned(),
             None if is_shared => proxy_url.clone()?,

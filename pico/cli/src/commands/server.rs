@@ -32,15 +32,14 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         })
     });
     log::start(server.logs);
-    server.log_refused_keys();
     if let Some(file) = found {
         log::using_config(&file);
     }
     if let Some(descriptors) = process::raise_descriptor_limit() {
-        server.fit(descriptors);
+        server.fit_to_descriptor_limit(descriptors);
     }
     let (log_sink, end) = watch_fatal_events(log::events(), server.join_timeout);
-    let workers = server.workers;
+    let workers = server.node.workers;
     // A port in use is a usage error, which the status file would otherwise describe as an invalid
     // configuration.
     let plan = Plan::bind(server, log_sink)

@@ -59,7 +59,7 @@ pub fn agent_with(values: &[(String, String)]) -> Result<LoadedAgent, Refusal> {
 }
 
 fn loaded(server: &Server) -> LoadedServer {
-    let mut config = server.node_config();
+    let mut config = server.node.clone();
     if let Some(acme) = &server.acme {
         config.acme = true;
         config.acme_domains.clone_from(&acme.domains);
@@ -69,7 +69,7 @@ fn loaded(server: &Server) -> LoadedServer {
         config,
         has_tls: server.tls_ports.iter().any(|tls| tls.port() == Port::Proxy),
         has_state_dir: server.state_dir.is_some(),
-        has_cluster_keys: !server.ring.is_empty(),
+        has_cluster_keys: !server.keyring.is_empty(),
         join_timeout: server.join_timeout,
     }
 }

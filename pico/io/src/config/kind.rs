@@ -122,14 +122,14 @@ impl Kind {
 fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Setting> {
     let configured = server.node.limits.connections;
     if let Some(descriptors) = process::raise_descriptor_limit() {
-        server.fit(descriptors);
+        server.fit_to_descriptor_limit(descriptors);
     }
     let limit = server.node.limits.connections;
     for Setting { key, value, from } in &mut settings {
         if key == "workers" {
-            *value = server.workers.to_string();
+            *value = server.node.workers.to_string();
         } else if key == "memory-limit" && value.starts_with('(') {
-            *value = format!("{}MiB", server.options.memory.limit() >> 20);
+            *value = format!("{}MiB", server.node.memory.limit() >> 20);
         } else if key == "proxy.limit.connections" && limit < configured {
             *value = limit.to_string();
             *from = "ulimit -n".into();

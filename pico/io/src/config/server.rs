@@ -37,14 +37,14 @@ use crate::sys::reload::Reloadable;
 use crate::transport::stream::preface::ProxyProtocol;
 use crate::transport::tls::TlsPort;
 use pico_core::Limits;
-use pico_core::gossip::{self, Keyring, Timing};
+use pico_core::gossip::{self, Keyring, NodeId, Timing};
 use pico_core::host::Port;
+use pico_core::id::InstanceId;
 use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
 use pico_core::internal::rules::NetworkSet;
 use pico_core::internal::server::ErrorPage;
 use pico_core::node::{NodeConfig, SecurityLevel};
 use pico_core::quotas::Quota;
-use pico_core::server::Settings;
 use std::collections::BTreeMap;
 use std::mem;
 use std::net::SocketAddr;
@@ -69,22 +69,16 @@ pub struct Server {
     pub gossip: SocketAddr,
     /// The gossip address advertised to other nodes, if it differs from the listen address.
     pub gossip_advertised: Option<SocketAddr>,
-    /// Hosts and ports of the seed nodes to join.
-    pub join: Vec<(String, u16)>,
-    /// Whether the node exits if it finds none of the seed nodes.
-    pub abort: bool,
     /// Maximum time to join the cluster and synchronize with the other nodes.
     pub join_timeout: Duration,
     /// Whether unencrypted traffic between nodes is allowed on a non-loopback address.
     pub insecure: bool,
     /// Whether the node ID was configured. If not, a random ID is generated at startup.
-    pub named: bool,
-    /// The number of worker threads that handle requests.
-    pub workers: u16,
+    pub has_node_id: bool,
     /// The name of the cluster.
-    pub cluster: String,
+    pub cluster_name: String,
     /// The keys that encrypt and authenticate traffic between nodes.
-    pub ring: Keyring,
+    pub keyring: Keyring,
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     /// The source of later keys, if `cluster.keys-file` is set.
@@ -138,12 +132,9 @@ pub struct Server {
     pub(crate) tls_ports: Vec<Arc<TlsPort>>,
     /// Log levels and format.
     pub logs: Logs,
-    /// Settings for the node's state machines.
-    pub node: Settings,
-    /// The settings for which the released `node` has no field. [`Self::node_config`] merges both,
-    /// and ignores the fields here that `node` also has.
-    pub(crate) options: NodeConfig,
-    limits: Limits,
+    /// The configuration of the node's state machines. Its gossip settings, storage, certificates
+    /// and renderer are set when the node starts.
+    pub node: NodeConfig,
 }
 
 impl Server {
@@ -172,7 +163,7 @@ impl Server {
         layers.add_locations(&mut errors);
         for guard in &layers.ignored_guards {
             // A mistake in the level itself must not select the level that tolerates mistakes.
-            if server.options.security_level >= SecurityLevel::Two || guard.key == "security-level"
+            if server.node.security_level >= SecurityLevel::Two || guard.key == "security-level"
             {
                 errors.add(guard.message.clone());
             }
@@ -180,7 +171,7 @@ impl Server {
         }
         errors.finish()?;
         server.stated_security_level =
-            layers.is_given("security-level").then_some(server.options.security_level);
+            layers.is_given("security-level").then_some(server.node.security_level);
         server.value_warnings = layers.warnings();
         server.value_hashes = KEYS.hash_values(&layers);
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
@@ -190,55 +181,38 @@ impl Server {
     /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
     /// descriptors for agents and operators.
     #[doc(hidden)]
-    pub fn fit(&mut self, descriptors: u64) {
+    pub fn fit_to_descriptor_limit(&mut self, descriptors: u64) {
         let has_dns = self.acme.as_ref().is_some_and(|acme| acme.dns_address.is_some());
         let dns = u64::try_from(DNS_CONNECTIONS_MAX).ok().filter(|_| has_dns).unwrap_or(0);
         // A public port needs up to three descriptors, but a range is rarely used up.
-        let ports = self.options.public_ports.as_ref().map_or(0, |range| range.numbers.len());
+        let ports = self.node.public_ports.as_ref().map_or(0, |range| range.numbers.len());
         let ports = u64::try_from(3 * ports).unwrap_or(u64::MAX).min(descriptors / 4);
         let share =
-            descriptors.saturating_sub(RESERVED_FDS + dns + ports) / u64::from(self.workers.max(1));
+            descriptors.saturating_sub(RESERVED_FDS + dns + ports) / u64::from(self.node.workers.max(1));
         // Each worker holds two descriptors for each listener.
         let listeners = u64::try_from(2 * self.fixed_ports.len()).unwrap_or(u64::MAX);
         let share = share.saturating_sub(listeners);
         let most =
             usize::try_from(share.saturating_sub(RESERVED_FDS)).unwrap_or(usize::MAX).max(16);
-        self.limits.connections = self.limits.connections.min(most);
-        self.node.limits = Arc::new(self.limits.clone());
-    }
-
-    /// Includes the refusing key of a rule in request events. Only Pico's own log expects the key.
-    #[doc(hidden)]
-    pub const fn log_refused_keys(&mut self) {
-        self.options.log_refused_keys = true;
-    }
-
-    /// Returns the configuration of the node's state machines, without the parts that exist only
-    /// once the node starts: its gossip settings, storage, certificates and renderer.
-    pub(crate) fn node_config(&self) -> NodeConfig {
-        let mut config = self.node.clone().into_config(self.options.clone());
-        config.workers = self.workers;
-        config.seeds.clone_from(&self.join);
-        config.abort_if_join_fails = self.abort;
-        config.management = true;
-        config.may_be_single = true;
-        // A program can also assign the field.
-        config.is_drain_delay_set |= config.drain_delay != Settings::default().drain_delay;
-        config.history = self.history.options();
-        config
+        let limits = self.limits_mut();
+        limits.connections = limits.connections.min(most);
     }
 
     /// Protects the loopback ports against DNS rebinding, by restricting the host names that they
     /// accept.
     pub(crate) fn restrict_hosts(&mut self) {
         let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
-        if is_loopback(self.admin) && !self.node.tokens.contains(&Port::Admin) {
-            self.options.admin_hosts.get_or_insert_default();
+        if is_loopback(self.admin) && !self.node.token_ports.contains(&Port::Admin) {
+            self.node.admin_hosts.get_or_insert_default();
         }
-        if let Some(names) = &mut self.options.admin_hosts {
+        if let Some(names) = &mut self.node.admin_hosts {
             names.extend(self.admin_host_name.take());
         }
-        self.options.check_gossip_host = is_loopback(self.gossip);
+        self.node.check_gossip_host = is_loopback(self.gossip);
+    }
+
+    fn limits_mut(&mut self) -> &mut Limits {
+        Arc::make_mut(&mut self.node.limits)
     }
 
     /// Loads the files that the configuration refers to, and validates constraints that involve
@@ -247,13 +221,13 @@ impl Server {
         let keys = mem::take(&mut self.keys);
         if let Some(file) = &self.keys_file {
             self.cluster_keys = errors.ok_or_record(cluster_keys::open(keys, file)).map(Arc::new);
-            self.ring = self.cluster_keys.as_ref().map(|keys| keys.get()).unwrap_or_default();
+            self.keyring = self.cluster_keys.as_ref().map(|keys| keys.get()).unwrap_or_default();
         } else {
-            self.ring = errors.ok_or_record(keyring(keys)).unwrap_or_default();
+            self.keyring = errors.ok_or_record(keyring(keys)).unwrap_or_default();
         }
         let loopback = self.gossip.ip().to_canonical().is_loopback();
         // If an invalid cluster key was already reported, do not also report a missing key.
-        if !loopback && self.ring.is_empty() && !self.insecure && !errors.mentions("cluster.keys") {
+        if !loopback && self.keyring.is_empty() && !self.insecure && !errors.mentions("cluster.keys") {
             errors.add(format!(
                 "gossip.bind-addr: {} is not a loopback address, and traffic between nodes is \
                  unencrypted without cluster.keys; set a key (see pico keygen), bind to \
@@ -269,11 +243,11 @@ impl Server {
             let read = read.map_err(|why| format!("cluster.revocations-file: {why}"));
             self.revocations = errors.ok_or_record(read);
         }
-        self.node.tokens = self.auth_ports.iter().map(|port| port.port()).collect();
-        self.node.quotas.workers = self.workers;
+        self.node.token_ports = self.auth_ports.iter().map(|port| port.port()).collect();
+        self.node.quotas.workers = self.node.workers;
         for quota in [Quota::TokenRequests, Quota::TokenTunnels, Quota::TokenEndpoints] {
             let port = if quota == Quota::TokenRequests { Port::Proxy } else { Port::Upstream };
-            if self.node.quotas.get(quota).is_some() && !self.node.tokens.contains(&port) {
+            if self.node.quotas.get(quota).is_some() && !self.node.token_ports.contains(&port) {
                 let name = if port == Port::Proxy { "proxy" } else { "upstream" };
                 errors.add(format!(
                     "{}: a per-token limit requires token authentication; set \
@@ -283,25 +257,23 @@ impl Server {
             }
         }
         if let Some(file) = self.endpoints_file.take() {
-            let requires_tokens = self.node.tokens.contains(&Port::Proxy);
+            let requires_tokens = self.node.token_ports.contains(&Port::Proxy);
             let opened = EndpointsFile::open(
                 file,
                 requires_tokens,
-                self.options.security_level,
+                self.node.security_level,
                 broken_lists,
             );
             self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
-            self.node.endpoints = self
-                .endpoints
-                .as_ref()
-                .map(|file| Arc::new(file.rules().into()))
-                .unwrap_or_default();
+            if let Some(file) = &self.endpoints {
+                self.node.rules = Arc::new(file.rules());
+            }
         }
         self.open_error_page(errors);
         self.open_trusted_proxies(errors);
         self.open_login(errors);
-        self.options.proxy_requires_certificate = bypasses::requires_certificate(&self.tls.proxy);
-        if self.node.client_cert && self.tls.proxy.client_ca.is_none() {
+        self.node.proxy_requires_certificate = bypasses::requires_certificate(&self.tls.proxy);
+        if self.node.forward_client_cert && self.tls.proxy.client_ca.is_none() {
             let why = "client certificates are not enabled; set proxy.tls.client-ca";
             errors.add(format!("proxy.tls.forward-client-cert: {why}"));
         }
@@ -319,6 +291,7 @@ impl Server {
         self.check_fixed_ports(errors);
         self.skip_own_ports(errors);
         self.history.check_webhook(errors);
+        self.node.history = self.history.options();
         if self.node.drain_delay > self.node.grace_period {
             errors.add(
                 "drain-delay must not be longer than grace-period; lower drain-delay or raise \
@@ -326,7 +299,6 @@ impl Server {
                     .into(),
             );
         }
-        self.node.limits = Arc::new(self.limits.clone());
         self.node.log_requests = self.logs.levels.of(Part::Request) >= Level::Info;
     }
 }
@@ -335,25 +307,20 @@ impl Default for Server {
     fn default() -> Self {
         let all = |port| SocketAddr::from(([0_u16; 8], port));
         let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut options = NodeConfig::minimal();
-        options.memory = crate::sys::memory::default_budget();
+        let gossip = loopback(8004);
         Self {
             proxy: all(8001),
             redirect: None,
             upstream: all(8002),
             admin: loopback(8003),
             admin_host_name: None,
-            gossip: loopback(8004),
+            gossip,
             gossip_advertised: None,
-            join: Vec::new(),
-            abort: false,
             join_timeout: Timing::default().catch_up,
             insecure: false,
-            named: false,
-            workers: u16::try_from(cores.min(WORKERS_DEFAULT_MAX)).unwrap_or(1),
-            cluster: "pico".into(),
-            ring: Keyring::default(),
+            has_node_id: false,
+            cluster_name: "pico".into(),
+            keyring: Keyring::default(),
             keys: Vec::new(),
             keys_file: None,
             cluster_keys: None,
@@ -385,11 +352,25 @@ impl Default for Server {
             trusted_proxies_path: None,
             trusted_proxies_file: None,
             logs: Logs::default(),
-            node: Settings { via: false, ..Settings::default() },
-            options,
-            limits: Limits::default(),
+            node: default_node_config(gossip),
         }
     }
+}
+
+/// Returns the defaults of `pico server`, with a placeholder for the node's identity.
+fn default_node_config(gossip_address: SocketAddr) -> NodeConfig {
+    let id = NodeId::parse(b"pico").expect("a valid node ID");
+    let mut node = NodeConfig::new(gossip::Settings::new(id, InstanceId(1), gossip_address, 0));
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    node.workers = u16::try_from(cores.min(WORKERS_DEFAULT_MAX)).unwrap_or(1);
+    node.memory = crate::sys::memory::default_budget();
+    // The driver uses Noise, and `validate` requires cluster keys beyond loopback.
+    node.gossip_port_is_secured = true;
+    node.is_drain_delay_set = false;
+    // `restrict_hosts` decides both, once the addresses are known.
+    node.admin_hosts = None;
+    node.check_gossip_host = false;
+    node
 }
 
 /// The number of file descriptors to keep in reserve. The process reserves this many for files

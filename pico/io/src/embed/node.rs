@@ -69,10 +69,9 @@ impl Node {
         // The next node must see the file as it is then.
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;
-        server.log_refused_keys();
         process::raise_macos_descriptors();
         if let Some(descriptors) = process::descriptor_limit() {
-            server.fit(descriptors);
+            server.fit_to_descriptor_limit(descriptors);
         }
         let is_tls = server.tls_ports.iter().any(|tls| tls.port() == Port::Proxy);
         let status = Arc::<Watch<Status>>::default();

@@ -35,11 +35,11 @@ impl Invites {
     /// Describes a node whose ports are bound to these addresses.
     pub(super) fn new(server: &Server, mut proxy: SocketAddr, upstream: SocketAddr) -> Self {
         let example = server.node.public_url.as_ref().and_then(|url| url.of(&"x".parse().ok()?));
-        proxy.set_port(server.node.redirect.unwrap_or(proxy.port()));
+        proxy.set_port(server.node.https_port.unwrap_or(proxy.port()));
         let invites = Self {
             public_url: example.map(|url| url.replacen("://x", "://*", 1)),
             proxy: Listener::new(server, Port::Proxy, proxy),
-            upstream: (!server.node.agents_at_proxy)
+            upstream: (!server.node.agents_on_proxy_port)
                 .then(|| Listener::new(server, Port::Upstream, upstream)),
             ca_file: server.ca_file.clone(),
             acme_ca_file: server.acme.as_ref().and_then(|acme| acme.root_cas.clone()),

@@ -49,10 +49,10 @@ pub(super) fn watch(
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
     let proxies = server.trusted_proxies_file.clone();
-    mailboxes.send_to_control_plane(endpoints_digest(&server.node.endpoints.rules()));
-    mailboxes.send_to_control_plane(cluster_keys_digest(&server.ring));
+    mailboxes.send_to_control_plane(endpoints_digest(&server.node.rules));
+    mailboxes.send_to_control_plane(cluster_keys_digest(&server.keyring));
     if cluster_keys.is_some() {
-        mailboxes.send_to_control_plane(first_cluster_key_digest(&server.ring));
+        mailboxes.send_to_control_plane(first_cluster_key_digest(&server.keyring));
     }
     auth_ports
         .iter()
@@ -71,9 +71,9 @@ pub(super) fn watch(
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass = server
         .passthrough_bypass_warning()
-        .filter(|_| !server.node.endpoints.rules().uses_passthrough());
+        .filter(|_| !server.node.rules.uses_passthrough());
     let mut no_provider =
-        server.missing_provider_warning().filter(|_| !server.node.endpoints.rules().uses_login());
+        server.missing_provider_warning().filter(|_| !server.node.rules.uses_login());
     let poll = move || {
         // The configuration key of each invalid file.
         let mut invalid = Vec::new();

@@ -103,7 +103,7 @@ impl Plan {
         let udp = server.udp_ports.iter().filter_map(|FixedPort { address, endpoint, .. }| {
             let socket =
                 bind("proxy.udp", *address, PublicSocket::bind).map_err(&mut report).ok()?;
-            let limits = (server.node.limits.connections, server.options.udp_reply_rate);
+            let limits = (server.node.limits.connections, server.node.udp_reply_rate);
             let tenant = endpoint.tenant_name().into();
             Some(UdpPort { socket, endpoint: endpoint.clone(), tenant, limits })
         });
@@ -114,32 +114,32 @@ impl Plan {
         else {
             return Err(Refusal(wrong.join("\n")).into());
         };
-        if redirect.is_some() && server.node.redirect.is_none() {
-            server.node.redirect = Some(proxy.local_addr()?.port());
+        if redirect.is_some() && server.node.https_port.is_none() {
+            server.node.https_port = Some(proxy.local_addr()?.port());
         }
         if let Some(acme) = server.acme.as_ref().filter(|_| server.node.public_url.is_none()) {
-            let port = server.node.redirect.unwrap_or(proxy.local_addr()?.port());
+            let port = server.node.https_port.unwrap_or(proxy.local_addr()?.port());
             server.node.public_url = acme.public_url(port);
         }
-        server.options.acme_domains =
+        server.node.acme_domains =
             server.acme.iter().flat_map(|acme| acme.domains.clone()).collect();
-        server.options.challenge_zone = server.acme.as_ref().and_then(Acme::challenge_zone);
-        server.options.proxy_address = Some(proxy.local_addr()?);
+        server.node.challenge_zone = server.acme.as_ref().and_then(Acme::challenge_zone);
+        server.node.proxy_address = Some(proxy.local_addr()?);
         for (port, bound) in server.fixed_ports.iter().zip(&fixed) {
-            server.options.fixed_ports.push((bound.local_addr()?, port.endpoint.clone()));
+            server.node.fixed_ports.push((bound.local_addr()?, port.endpoint.clone()));
         }
-        server.options.udp_endpoints =
+        server.node.udp_endpoints =
             server.udp_ports.iter().map(|port| port.endpoint.clone()).collect();
         let mailboxes =
-            Mailboxes::new(server.workers).with_balancer(server.node.limits.connections);
+            Mailboxes::new(server.node.workers).with_balancer(server.node.limits.connections);
         let clock = Clock::start();
         let seed = process::random_seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let instance = InstanceId(seed.fork("boot").into_rng().next_u64().max(1));
-        server.node.boot = instance;
+        server.node.instance_id = instance;
         server.restrict_hosts();
-        server.node.about.started_ms = Clock::milliseconds_since_1970();
-        if !server.named {
+        server.node.build_info.started_ms = Clock::milliseconds_since_1970();
+        if !server.has_node_id {
             server.node.node_id = format!("pico-{:08x}", instance.0 >> 32);
         }
         let gossip_settings = gossip_settings(&server, gossip.0.local_addr()?)?;
@@ -156,8 +156,8 @@ impl Plan {
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {
-            transports: TransportFactory::of(&server.ring, &server.cluster, seed.clone()),
-            passthrough: Arc::new(Passthrough::new(&server.node_config())),
+            transports: TransportFactory::of(&server.keyring, &server.cluster_name, seed.clone()),
+            passthrough: Arc::new(Passthrough::new(&server.node)),
             server,
             clock,
             mailboxes,
@@ -198,7 +198,7 @@ impl Plan {
         if let Some(redirect) = &self.redirect {
             log::listening("redirect", redirect.local_addr()?, false);
         }
-        for (address, endpoint) in &self.server.options.fixed_ports {
+        for (address, endpoint) in &self.server.node.fixed_ports {
             log::listening_for_endpoint("tcp", *address, endpoint);
         }
         for port in &self.udp {
@@ -232,7 +232,7 @@ impl Plan {
     #[doc(hidden)]
     #[must_use]
     pub fn expecting_agents(mut self) -> Self {
-        self.server.options.startup_hold = STARTUP_HOLD;
+        self.server.node.startup_hold = STARTUP_HOLD;
         self
     }
 
@@ -263,12 +263,12 @@ impl Plan {
     /// process.
     pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
         self.check_udp_support::<P>()?;
-        self.server.node.about.runtime = P::NAME;
+        self.server.node.build_info.runtime = P::NAME;
         let mut threads = Threads::default();
         let invites =
             Invites::new(&self.server, self.proxy.local_addr()?, self.upstream.local_addr()?);
         let invites = Arc::new(invites);
-        self.server.options.invites = Some(Arc::<Invites>::clone(&invites));
+        self.server.node.invites = Some(Arc::<Invites>::clone(&invites));
         let (config, writer) = self.configure()?;
         let mut node = ControlPlane::new(self.clock.now(), &config, &self.seed.fork("node"))
             .map_err(io::Error::other)?;
@@ -366,7 +366,7 @@ impl Plan {
     /// Returns the configuration of the node's state machines, without its storage and invites.
     #[doc(hidden)]
     pub fn node_config(&self) -> NodeConfig {
-        let mut config = self.server.node_config();
+        let mut config = self.server.node.clone();
         config.gossip = Some(self.gossip_settings.clone());
         config.acme = self.acme.is_some();
         config.certificate_files =
@@ -415,7 +415,7 @@ impl Plan {
         let ports = self.server.auth_ports.clone();
         if !ports.is_empty() || self.server.login.is_some() {
             let clock = self.clock;
-            let workers = self.server.workers;
+            let workers = self.server.node.workers;
             let fetch = fetcher::<P>(self.mailboxes.clone());
             let driver_config = DriverConfig::plain(clock, &self.mailboxes, Address::Verifier);
             let make = move || Verifier::new(clock.now(), ports, workers, fetch);
@@ -484,9 +484,9 @@ fn gossip_settings(server: &Server, bound: SocketAddr) -> Result<gossip::Setting
         None => SocketAddr::new(bound.ip().to_canonical(), bound.port()),
     };
     let generation = Clock::milliseconds_since_1970();
-    let mut gossip = gossip::Settings::new(id, server.node.boot, addr, generation);
-    gossip.cluster.clone_from(&server.cluster);
-    gossip.keys = server.ring.clone();
+    let mut gossip = gossip::Settings::new(id, server.node.instance_id, addr, generation);
+    gossip.cluster.clone_from(&server.cluster_name);
+    gossip.keys = server.keyring.clone();
     gossip.pace.catch_up = server.join_timeout;
     Ok(gossip)
 }

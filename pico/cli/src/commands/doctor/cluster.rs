@@ -19,7 +19,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Context { admin: Some(admin), target, resolver, .. } = cx else {
         return Ok(Outcome::Skipped("the profile has no admin access".into()));
     };
-    let seeds = target.node().map_or(&[][..], |node| &node.server.join);
+    let seeds = target.node().map_or(&[][..], |node| &node.server.node.seeds);
     let nodes = fetch_members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
     if let Some(problem) = problems::find_missing_node(admin) {
         return Err(problem);
@@ -42,7 +42,7 @@ pub(super) fn add_join_failure_cause(
     server: &Server,
     resolver: &Resolver,
 ) -> Problem {
-    if !fetch_members(admin).is_ok_and(|nodes| has_failed_to_join(&nodes, &server.join, resolver)) {
+    if !fetch_members(admin).is_ok_and(|nodes| has_failed_to_join(&nodes, &server.node.seeds, resolver)) {
         return problem;
     }
     Problem::new(

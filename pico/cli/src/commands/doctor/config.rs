@@ -27,7 +27,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         ));
     }
     cx.custom_domains.hosts =
-        server.node.endpoints.rules().exact_hosts().map(|(host, _)| host.into()).collect();
+        server.node.rules.exact_hosts().map(|(host, _)| host.into()).collect();
     cx.acme = server.acme;
     Ok(Outcome::Passed(format!("{path} is valid")))
 }

@@ -163,7 +163,7 @@ impl PathDiagnostics<'_> {
                         return Some(nat_problem(own, (ip, dns::PORT).into(), other.is_some()));
                     }
                     // In a cluster, the address presumably belongs to another node.
-                    None if !self.target.node()?.server.join.is_empty() => return None,
+                    None if !self.target.node()?.server.node.seeds.is_empty() => return None,
                     None => "another machine, such as a CDN or load balancer,".into(),
                 }
             }

@@ -33,7 +33,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     }
     changes.extend(level_three);
     changes.extend(describe_changes(usage.as_ref()));
-    if !node.server.join.is_empty() {
+    if !node.server.node.seeds.is_empty() {
         let start = if node.config_value("state-dir").is_some() {
             "after a start with an empty state-dir"
         } else {

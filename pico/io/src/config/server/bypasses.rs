@@ -28,9 +28,9 @@ impl Server {
             self.client_ca_bypass_warning("the ports in proxy.udp")
                 .filter(|_| !self.udp_ports.is_empty()),
             self.client_ca_bypass_warning("the ports in proxy.ports")
-                .filter(|_| self.options.public_ports.is_some()),
+                .filter(|_| self.node.public_ports.is_some()),
             self.passthrough_bypass_warning()
-                .filter(|_| self.node.endpoints.rules().uses_passthrough()),
+                .filter(|_| self.node.rules.uses_passthrough()),
             self.agent_ca_bypass_warning(),
             self.gossip_bypass_warning(),
         ];
@@ -69,7 +69,7 @@ impl Server {
     /// A node that requires tokens logs `Warning::TokensWithoutKeys` instead.
     fn gossip_bypass_warning(&self) -> Option<String> {
         let has_mtls = self.tls.ports().iter().any(|(.., files)| files.client_ca.is_some());
-        let is_open = self.insecure && self.ring.is_empty() && self.auth_ports.is_empty();
+        let is_open = self.insecure && self.keyring.is_empty() && self.auth_ports.is_empty();
         (is_open && (has_mtls || self.endpoints.is_some())).then(|| {
             "cluster.insecure: anyone who can reach the gossip port can bypass client certificates \
              and endpoint rules; set cluster.keys on all nodes"
@@ -79,7 +79,7 @@ impl Server {
 
     /// Returns whether agents need a certificate on the upstream port, and can use the proxy port.
     fn agents_can_avoid_upstream_mtls(&self) -> bool {
-        self.node.agents_at_proxy && requires_certificate(&self.tls.upstream)
+        self.node.agents_on_proxy_port && requires_certificate(&self.tls.upstream)
     }
 }
 

@@ -15,7 +15,7 @@ impl Server {
         let opened =
             Reloadable::from_file(file, load).map_err(|why| format!("proxy.error-page: {why}"));
         if let Some(file) = errors.ok_or_record(opened) {
-            self.options.error_page = file.get();
+            self.node.error_page = file.get();
             self.error_page = Some(Arc::new(file));
         }
     }

@@ -101,10 +101,10 @@ impl Server {
     pub(super) fn fixed_port_warnings(&self) -> impl Iterator<Item = String> {
         let tcp = self.fixed_ports.iter().map(|port| ("proxy.tcp", port));
         let all = tcp.chain(self.udp_ports.iter().map(|port| ("proxy.udp", port)));
-        let rules = self.node.endpoints.rules();
-        let requires_tokens = self.node.tokens.contains(&pico_core::host::Port::Proxy);
+        let rules = &self.node.rules;
+        let requires_tokens = self.node.token_ports.contains(&pico_core::host::Port::Proxy);
         let closed = all.filter(move |(_, port)| {
-            let rule = self.options.security_level.raw_rule(rules.of(&port.endpoint));
+            let rule = self.node.security_level.raw_rule(rules.of(&port.endpoint));
             rule.map_or(requires_tokens, |rule| rule.closes_ports(requires_tokens))
         });
         closed.map(|(key, FixedPort { address, endpoint, .. })| {

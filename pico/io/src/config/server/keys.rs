@@ -98,7 +98,7 @@ const PROXY: &[Key<Server>] = &[
         .set(|s, text| {
             let port = text.parse().ok().filter(|port| *port > 0);
             let wrong = || format!("expected a port from 1 to 65535, not {text:?}");
-            s.node.redirect = Some(port.ok_or_else(wrong)?);
+            s.node.https_port = Some(port.ok_or_else(wrong)?);
             Ok(())
         }),
     key("proxy.ports", "[IP:]PORT[-LAST]...", "")
@@ -106,7 +106,7 @@ const PROXY: &[Key<Server>] = &[
             "Ports and ranges from which TCP and UDP endpoints get public ports at run time. The \
                node's own ports are skipped. The default IP address is that of proxy.bind-addr",
         )
-        .set(|s, text| public_ports::append(&mut s.options.public_ports, text)),
+        .set(|s, text| public_ports::append(&mut s.node.public_ports, text)),
     key("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME...", "")
         .help(
             "Public port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
@@ -119,7 +119,7 @@ const PROXY: &[Key<Server>] = &[
     key("proxy.udp-reply-rate", "RATE", "100Mbit")
         .help("Limit on the UDP replies to one IP address, beyond three times what it has sent")
         .set(|s, text| {
-            crate::config::parse_bandwidth(text).map(|found| s.options.udp_reply_rate = found)
+            crate::config::parse_bandwidth(text).map(|found| s.node.udp_reply_rate = found)
         }),
     key("proxy.public-url", "https://*.DOMAIN", "")
         .help(
@@ -138,41 +138,41 @@ const PROXY: &[Key<Server>] = &[
 const PROXY_TIMEOUTS: &[Key<Server>] = &[
     key("proxy.timeout.head", "DURATION", "10s")
         .help("Maximum time to receive the request line and headers")
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.head_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().head_timeout = found)),
     key("proxy.timeout.response", "DURATION", "10m")
         .help(
             "Maximum time to wait for a response to start after the last byte of the request \
                was forwarded",
         )
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.response_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().response_timeout = found)),
     key("proxy.timeout.body", "DURATION", "5m")
         .help("Maximum time to wait for more of a request body")
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.body_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().body_timeout = found)),
     key("proxy.timeout.write", "DURATION", "5m")
         .help("Maximum time to wait for a client that has stopped reading")
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.write_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().write_timeout = found)),
     key("proxy.timeout.idle", "DURATION", "11m")
         .help(
             "Maximum time that a client connection may stay idle between requests (keep-alive \
                timeout)",
         )
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.idle_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().idle_timeout = found)),
     key("proxy.timeout.tcp-idle", "DURATION", "off")
         .help("Reset a connection to a TCP endpoint after it has carried no data for this long")
         .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
-            s.options.tcp_idle_timeout = Some(parse_timeout(text)?).filter(|_| !is_off);
+            s.node.tcp_idle_timeout = Some(parse_timeout(text)?).filter(|_| !is_off);
             Ok(())
         }),
     key("proxy.timeout.udp-idle", "DURATION", "2m")
         .help("End a UDP flow after it has carried no datagram for this long")
         .set(|s, text| {
             crate::config::parse_positive_duration(text)
-                .map(|found| s.options.udp_idle_timeout = found)
+                .map(|found| s.node.udp_idle_timeout = found)
         }),
     key("proxy.timeout.discard", "DURATION", "1m")
         .help("Maximum time to discard the rest of a request body after the response has been sent")
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.discard_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().discard_timeout = found)),
     key("proxy.half-close", "abort|keep", "abort")
         .help(
             "What to do if a client half-closes its connection (sends FIN) and the response \
@@ -180,7 +180,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
         )
         .set(|s, text| {
             let known = [("abort", Limits::default().half_close_timeout), ("keep", FOREVER)];
-            parse_keyword(text, &known).map(|found| s.limits.half_close_timeout = found)
+            parse_keyword(text, &known).map(|found| s.limits_mut().half_close_timeout = found)
         }),
 ];
 
@@ -188,21 +188,21 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
 const PROXY_LIMITS: &[Key<Server>] = &[
     key("proxy.limit.connections", "NUMBER", "65536")
         .help("Maximum number of connections per worker, across all ports")
-        .set(|s, text| parse_count(text, 1 << 24).map(|found| s.limits.connections = found)),
+        .set(|s, text| parse_count(text, 1 << 24).map(|found| s.limits_mut().connections = found)),
     key("proxy.limit.head", "SIZE", "64KiB")
         .help("Maximum size of the start line and headers of a request or response")
         .set(|s, text| {
-            parse_size_within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found)
+            parse_size_within(text, 1024, HEAD_MAX).map(|found| s.limits_mut().head_bytes = found)
         }),
     key("proxy.limit.headers", "NUMBER", "1000")
         .help("Maximum number of headers in a request or response")
-        .set(|s, text| parse_count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found)),
+        .set(|s, text| parse_count(text, FIELDS_MAX).map(|found| s.limits_mut().head_fields = found)),
     key("proxy.limit.streams", "NUMBER", "1024")
         .help(
             "Maximum number of concurrent requests per HTTP/2 connection, capped at \
                upstream.limit.streams",
         )
-        .set(|s, text| parse_count(text, 4096).map(|found| s.limits.client_streams = found)),
+        .set(|s, text| parse_count(text, 4096).map(|found| s.limits_mut().client_streams = found)),
 ];
 
 /// Keys that control how the proxy port accepts and forwards requests.
@@ -223,14 +223,14 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         )
         .set(|s, text| {
             let found = parse_keyword(text, &[("append", false), ("client", true)]);
-            found.map(|only| s.options.forwards_only_client = only)
+            found.map(|only| s.node.forwards_only_client = only)
         }),
     key("proxy.layer4-proxies", "NETWORK...", "(proxy.trusted-proxies)")
         .help(
             "Network (CIDR) of a layer 4 (TCP) load balancer. Its PROXY protocol headers are \
                trusted, and its health checks of proxy.tcp ports do not reach services",
         )
-        .set(|s, text| append_parsed(&mut s.options.layer4_proxies, text, parse_networks)),
+        .set(|s, text| append_parsed(&mut s.node.layer4_proxies, text, parse_networks)),
     key("proxy.proxy-protocol", "true|false", "false")
         .help(
             "Read the client's address from a PROXY protocol header (version 1 or 2) on the \
@@ -251,13 +251,13 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
             "Let clients select the endpoint with the x-pico-endpoint header. If false, the \
                header is ignored and only the host name selects the endpoint",
         )
-        .set(|s, text| flag(text).map(|found| s.options.ignore_endpoint_header = !found)),
+        .set(|s, text| flag(text).map(|found| s.node.ignore_endpoint_header = !found)),
     key("proxy.tenant-api", "true|false", "false")
         .help(
             "Serve the API and the dashboard for tenants under /pico/v1/api/, at the domain of \
                proxy.public-url and at IP addresses. Admin tokens are not accepted there",
         )
-        .set(|s, text| flag(text).map(|found| s.options.tenant_api = found)),
+        .set(|s, text| flag(text).map(|found| s.node.tenant_api = found)),
     key("proxy.via", "true|false", "false")
         .help(
             "Add a Via header to requests. Some services do not compress responses if this \
@@ -266,7 +266,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         .set(|s, text| flag(text).map(|found| s.node.via = found)),
     key("proxy.agents", "true|false", "false")
         .help("Also accept agents on the proxy port, so that agents and clients share one address")
-        .set(|s, text| flag(text).map(|found| s.node.agents_at_proxy = found)),
+        .set(|s, text| flag(text).map(|found| s.node.agents_on_proxy_port = found)),
     key("proxy.http2", "true|false", "true")
         .help("Accept HTTP/2 from clients in addition to HTTP/1")
         .set(|s, text| flag(text).map(|found| s.node.http2 = found)),
@@ -275,7 +275,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
 /// The key that forwards client certificates to services.
 const CLIENT_CERT: &[Key<Server>] = &[key("proxy.tls.forward-client-cert", "true|false", "false")
     .help("Forward the client certificate to services in the Client-Cert header")
-    .set(|s, text| flag(text).map(|found| s.node.client_cert = found))];
+    .set(|s, text| flag(text).map(|found| s.node.forward_client_cert = found))];
 
 /// Keys for the upstream port, to which agents connect.
 const UPSTREAM: &[Key<Server>] = &[
@@ -294,20 +294,20 @@ const UPSTREAM: &[Key<Server>] = &[
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
         )
-        .set(|s, text| parse_positive_duration(text).map(|found| s.limits.heartbeat = found)),
+        .set(|s, text| parse_positive_duration(text).map(|found| s.limits_mut().heartbeat = found)),
     key("upstream.timeout.write", "DURATION", "30s")
         .help(
             "Maximum time to wait for an agent or another node that has stopped reading. A \
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         )
-        .set(|s, text| parse_timeout(text).map(|found| s.limits.tunnel_write_timeout = found)),
+        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().tunnel_write_timeout = found)),
     key("upstream.limit.streams", "NUMBER", "16384")
         .help("Maximum number of concurrent requests and WebSockets per tunnel")
-        .set(|s, text| parse_count(text, 1 << 20).map(|found| s.limits.streams = found)),
+        .set(|s, text| parse_count(text, 1 << 20).map(|found| s.limits_mut().streams = found)),
     key("upstream.limit.stream-window", "SIZE", "16MiB")
         .help("Maximum flow-control window (bytes in flight) per request")
         .set(|s, text| {
-            parse_size_within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
+            parse_size_within(text, 1 << 16, 1 << 30).map(|found| s.limits_mut().window_bytes_max = found)
         }),
     key("upstream.limit.tunnel-window", "SIZE", "256MiB")
         .help(
@@ -316,7 +316,7 @@ const UPSTREAM: &[Key<Server>] = &[
         )
         .set(|s, text| {
             parse_size_within(text, 1 << 17, 2_usize.saturating_pow(36))
-                .map(|found| s.limits.tunnel_bytes = found)
+                .map(|found| s.limits_mut().tunnel_bytes = found)
         }),
 ];
 
@@ -367,17 +367,17 @@ const ADMIN: &[Key<Server>] = &[
                request as slow",
         )
         .set(|s, text| {
-            s.options.slow_request = parse_timeout(text)?;
+            s.node.slow_request = parse_timeout(text)?;
             Ok(())
         }),
     key("admin.recent-clients", "true|false", "true")
         .help("List the addresses and users of the past hour in pico status and on the dashboard")
-        .set(|s, text| flag(text).map(|on| s.options.lists_clients = on)),
+        .set(|s, text| flag(text).map(|on| s.node.lists_clients = on)),
     key("admin.endpoint-metrics", "NUMBER", "off")
         .help("Export Prometheus metrics by endpoint, for up to this many endpoints")
         .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
-            s.options.endpoint_metrics =
+            s.node.endpoint_metrics =
                 if is_off { 0 } else { parse_count(text, 10_000).map_err(add_off_to_error)? };
             Ok(())
         }),
@@ -388,11 +388,11 @@ const ADMIN: &[Key<Server>] = &[
         )
         .set(|s, text| {
             if text.is_empty() {
-                s.options.admin_hosts = None;
+                s.node.admin_hosts = None;
                 return Ok(());
             }
             parse_host_names(text)
-                .map(|found| s.options.admin_hosts.get_or_insert_default().extend(found))
+                .map(|found| s.node.admin_hosts.get_or_insert_default().extend(found))
         }),
 ];
 
@@ -417,18 +417,18 @@ const CLUSTER: &[Key<Server>] = &[
         .help("Unique ID of this node, at most 64 characters. Generated randomly if not set")
         .set(|s, text| {
             s.node.node_id = parse_name(text)?;
-            s.named = true;
+            s.has_node_id = true;
             Ok(())
         }),
     key("cluster.name", "NAME", "pico")
         .help("Name of the cluster, at most 64 characters")
-        .set(|s, text| parse_name(text).map(|found| s.cluster = found)),
+        .set(|s, text| parse_name(text).map(|found| s.cluster_name = found)),
     key("cluster.join", "HOST:PORT...", "")
         .help(
             "Gossip address of a node to join. May also be a host name that resolves to \
                several nodes, or a DNS SRV name (_service._tcp.example.com) without a port",
         )
-        .set(|s, text| append_parsed(&mut s.join, text, parse_seed_nodes)),
+        .set(|s, text| append_parsed(&mut s.node.seeds, text, parse_seed_nodes)),
     key("cluster.join-timeout", "DURATION", "10s")
         .help(
             "Maximum time to spend joining the cluster. After that, the node becomes ready \
@@ -437,7 +437,7 @@ const CLUSTER: &[Key<Server>] = &[
         .set(|s, text| parse_positive_duration(text).map(|found| s.join_timeout = found)),
     key("cluster.abort-if-join-fails", "true|false", "false")
         .help("Exit with status 1 if no other node is found within cluster.join-timeout")
-        .set(|s, text| flag(text).map(|found| s.abort = found)),
+        .set(|s, text| flag(text).map(|found| s.node.abort_if_join_fails = found)),
     key("cluster.shortcut-requests", "NUMBER|off", "1000")
         .help(
             "Number of requests forwarded over one link within 10s after which the agent is \
@@ -478,7 +478,7 @@ const SECURITY_LEVEL: &[Key<Server>] = &[key("security-level", "1|2|3!", "1")
     .set(|s, text| {
         let known =
             [("1", SecurityLevel::One), ("2", SecurityLevel::Two), ("3", SecurityLevel::Three)];
-        parse_keyword(text, &known).map(|found| s.options.security_level = found)
+        parse_keyword(text, &known).map(|found| s.node.security_level = found)
     })];
 
 /// Storage that outlasts a restart.
@@ -498,7 +498,7 @@ const PROCESS: &[Key<Server>] = &[
                long, but for at most half of grace-period",
         )
         .set(|s, text| {
-            s.options.is_drain_delay_set = true;
+            s.node.is_drain_delay_set = true;
             parse_duration(text).map(|found| s.node.drain_delay = found)
         }),
     key("grace-period", "DURATION", "1m")
@@ -509,14 +509,14 @@ const PROCESS: &[Key<Server>] = &[
         .set(|s, text| parse_duration(text).map(|found| s.node.grace_period = found)),
     key("workers", "NUMBER", "(one per core, up to 16)")
         .help("Number of worker threads that handle requests")
-        .set(|s, text| parse_worker_count(text).map(|found| s.workers = found)),
+        .set(|s, text| parse_worker_count(text).map(|found| s.node.workers = found)),
     key("memory-limit", "SIZE", "(the container's or machine's memory)")
         .help(
             "Memory that the process may use. Flow-control windows and buffered data are \
                limited to fit, and stalled transfers are reset if necessary",
         )
         .set(|s, text| {
-            crate::config::value::parse_memory_limit(text).map(|found| s.options.memory = found)
+            crate::config::value::parse_memory_limit(text).map(|found| s.node.memory = found)
         }),
 ];
 

@@ -92,7 +92,7 @@ impl Server {
             return;
         }
         self.login = self.raw_login.load_provider(errors).map(Arc::new);
-        self.options.login = self.login.as_ref().map(|login| Arc::new(login.initial_settings()));
+        self.node.login = self.login.as_ref().map(|login| Arc::new(login.initial_settings()));
         if self.login.is_some() && self.public_url().is_none() && !errors.mentions("public-url") {
             errors.add(
                 "login.issuer: the callback URL is derived from proxy.public-url, which is \
@@ -111,7 +111,7 @@ impl Server {
                 .into()
         });
         let unserved =
-            self.missing_provider_warning().filter(|_| self.node.endpoints.rules().uses_login());
+            self.missing_provider_warning().filter(|_| self.node.rules.uses_login());
         plain.into_iter().chain(unserved)
     }
 
@@ -132,7 +132,7 @@ impl Server {
 
     /// Returns `proxy.public-url`, or its default with automatic certificates.
     fn public_url(&self) -> Option<PublicUrl> {
-        let port = self.node.redirect.unwrap_or(self.proxy.port());
+        let port = self.node.https_port.unwrap_or(self.proxy.port());
         self.node.public_url.clone().or_else(|| self.acme.as_ref()?.public_url(port))
     }
 }

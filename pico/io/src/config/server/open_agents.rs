@@ -17,7 +17,7 @@ impl Server {
             return;
         }
         let Some(warning) = self.describe_open_proxy_port() else { return };
-        if self.options.security_level >= SecurityLevel::Two {
+        if self.node.security_level >= SecurityLevel::Two {
             errors.add(format!("proxy.agents: {warning}"));
         }
         self.ignored_guards.push(warning);
@@ -38,8 +38,8 @@ impl Server {
     fn describe_open_proxy_port(&self) -> Option<String> {
         let is_behind_proxy = !self.node.trusted_proxies.is_empty()
             || self.trusted_proxies_file.is_some()
-            || !self.options.layer4_proxies.is_empty();
-        let is_open = self.node.agents_at_proxy
+            || !self.node.layer4_proxies.is_empty();
+        let is_open = self.node.agents_on_proxy_port
             && !self.authenticates_agents()
             && !requires_certificate(&self.tls.proxy)
             && (is_behind_proxy || !is_loopback(self.proxy));
@@ -47,7 +47,7 @@ impl Server {
     }
 
     fn authenticates_agents(&self) -> bool {
-        self.node.tokens.contains(&Port::Upstream) || requires_certificate(&self.tls.upstream)
+        self.node.token_ports.contains(&Port::Upstream) || requires_certificate(&self.tls.upstream)
     }
 }
 

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 impl Server {
     /// Reports each port that requires a PROXY protocol header although no peer may send one.
     pub(super) fn check_proxy_protocol(&self, errors: &mut ConfigErrors) {
-        if !self.node_config().layer4_networks().is_empty()
+        if !self.node.layer4_networks().is_empty()
             || errors.mentions("proxy.trusted-proxies")
             || errors.mentions("proxy.layer4-proxies")
         {
@@ -24,7 +24,7 @@ impl Server {
     /// Describes how the clients of a layer 4 proxy can forge forwarding headers, if they can.
     pub(super) fn forgeable_headers_warning(&self) -> Option<String> {
         let trusted: Vec<_> = self.trusted_proxies().copied().collect();
-        let layer4 = &self.options.layer4_proxies;
+        let layer4 = &self.node.layer4_proxies;
         if layer4.is_empty() {
             let key = self.proxy_protocol_keys().next().filter(|_| self.trusts_layer4_clients())?;
             return Some(format!(

@@ -54,7 +54,7 @@ impl Server {
         let tcp = self.fixed_ports.iter().map(|port| (port.address, "proxy.tcp"));
         let udp = self.udp_ports.iter().map(|port| (port.address, "proxy.udp"));
         let own = self.tcp_addresses().into_iter().chain(self.udp_addresses());
-        let Some(PortRange { numbers, .. }) = &mut self.options.public_ports else { return };
+        let Some(PortRange { numbers, .. }) = &mut self.node.public_ports else { return };
         for (address, key) in own.chain(tcp).chain(udp) {
             let port = address.port();
             if numbers.remove(&port) && numbers.is_empty() {
@@ -65,7 +65,7 @@ impl Server {
 
     /// Describes why the public ports may not work.
     pub(crate) fn public_port_warnings(&self) -> Vec<String> {
-        let Some(ports) = &self.options.public_ports else { return Vec::new() };
+        let Some(ports) = &self.node.public_ports else { return Vec::new() };
         let pool = ports.pool();
         let overlap =
             ephemeral_ports().filter(|range| pool.iter().any(|port| range.contains(port)));

@@ -15,13 +15,13 @@ impl Server {
         if let Some(why) = error {
             errors.add(format!("proxy.trusted-proxies-file: {why}"));
         }
-        self.options.listed_proxies = list.get();
+        self.node.listed_proxies = list.get();
         self.trusted_proxies_file = Some(Arc::new(list));
     }
 
     /// Returns the trusted HTTP proxies, including those of the file.
     #[doc(hidden)]
     pub fn trusted_proxies(&self) -> impl Iterator<Item = &IpNet> {
-        self.node.trusted_proxies.iter().chain(self.options.listed_proxies.networks())
+        self.node.trusted_proxies.iter().chain(self.node.listed_proxies.networks())
     }
 }

@@ -12,7 +12,7 @@ impl Server {
         all.extend(self.auth_ports.iter().flat_map(|port| port.warnings()).map(Warning::Setting));
         all.extend(self.endpoints.iter().flat_map(|file| file.warnings()).map(Warning::Setting));
         let host_names =
-            self.node.endpoints.rules().host_name_warnings(self.node.public_url.as_ref());
+            self.node.rules.host_name_warnings(self.node.public_url.as_ref());
         all.extend(host_names.into_iter().map(Warning::Setting));
         let ports = self.auth_ports.iter().filter(|_| self.node.public_url.is_some());
         all.extend(ports.flat_map(|port| port.subdomain_warnings()).map(Warning::Setting));
@@ -26,7 +26,7 @@ impl Server {
         all.extend(self.login_warnings().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
         all.extend(plain.map(|port| Warning::AcceptsPlain(port.name())));
-        if self.insecure && self.ring.is_empty() && !self.auth_ports.is_empty() {
+        if self.insecure && self.keyring.is_empty() && !self.auth_ports.is_empty() {
             all.push(Warning::TokensWithoutKeys);
         }
         all
@@ -34,8 +34,8 @@ impl Server {
 
     /// Describes each port that accepts tokens without TLS on a public address.
     fn plaintext_token_warnings(&self) -> impl Iterator<Item = String> {
-        let requires = |port| self.node.tokens.contains(&port);
-        let agents = self.node.agents_at_proxy && requires(Port::Upstream);
+        let requires = |port| self.node.token_ports.contains(&port);
+        let agents = self.node.agents_on_proxy_port && requires(Port::Upstream);
         let ports = [
             ("proxy", Port::Proxy, self.proxy, requires(Port::Proxy) || agents),
             ("upstream", Port::Upstream, self.upstream, requires(Port::Upstream)),
