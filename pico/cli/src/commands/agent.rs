@@ -7,7 +7,7 @@ use super::screen::{OutputMode, Screen, access_log_line, report};
 use super::token_hint::PresentedToken;
 use super::watch::ConfigWatch;
 use crate::inspector;
-use pico_core::agent::Settings;
+use pico_core::agent::Options;
 use pico_core::event::Event;
 use pico_core::host::Transport;
 use pico_core::log_event::LogEvent;
@@ -29,7 +29,7 @@ pub(super) fn run<P: Platform>(
     has_port_flag: bool,
 ) -> Result<(), Failure> {
     log::start(agent.logs);
-    limit_tunnels_to_descriptors(&mut agent.settings)?;
+    limit_tunnels_to_descriptors(&mut agent.options)?;
     agent.warnings().iter().for_each(Warning::log);
     let has_port = !agent.public_ports().is_empty();
     let needs_requester = has_port || watch.is_some();
@@ -41,14 +41,13 @@ pub(super) fn run<P: Platform>(
         AccessFile::start(file.clone()).map_err(|why| Refusal(wrong(why)))?;
     }
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
-    agent.settings.log_requests &= logged || show != OutputMode::Quiet;
-    agent.report_access = true;
-    agent.serves_while_stopping = true;
-    agent.diagnose_services = true;
-    agent.report_gateways = true;
-    agent.log_refused_keys = true;
+    agent.options.log_requests &= logged || show != OutputMode::Quiet;
+    agent.options.report_access = true;
+    agent.options.serves_while_stopping = true;
+    agent.options.diagnose_services = true;
+    agent.options.report_gateways = true;
     let set_token = PresentedToken::from_config(&agent).install_diagnosis();
-    let listeners = agent.options().listeners;
+    let listeners = agent.options.listeners.clone();
     let inspector = inspector::BoundInspector::new(&mut agent, &listeners)?;
     report::start()?;
     let screen = Arc::new(Screen::open(show, &listeners, curl_target(&agent)));
@@ -137,8 +136,8 @@ fn forward_flags_hint(agent: &Agent, url: &str) -> String {
 /// Each tunnel needs one descriptor, so this fails if the limit does not allow one tunnel per
 /// endpoint. Beyond that minimum, tunnels may use only half of the descriptors, which leaves the
 /// rest for connections to services.
-fn limit_tunnels_to_descriptors(settings: &mut Settings) -> Result<(), Refusal> {
-    let endpoints = settings.listeners.len();
+fn limit_tunnels_to_descriptors(options: &mut Options) -> Result<(), Refusal> {
+    let endpoints = options.listeners.len();
     let most = process::raise_descriptor_limit().and_then(|most| usize::try_from(most).ok());
     let most = most.unwrap_or(usize::MAX);
     if endpoints >= most {
@@ -148,12 +147,12 @@ fn limit_tunnels_to_descriptors(settings: &mut Settings) -> Result<(), Refusal> 
         )));
     }
     let tunnels = (most / 2 / endpoints.max(1)).max(1);
-    if tunnels < settings.tunnels {
-        settings.tunnels = tunnels;
-        log::descriptor_limit_low(most, settings.tunnels);
+    if tunnels < options.tunnels {
+        options.tunnels = tunnels;
+        log::descriptor_limit_low(most, options.tunnels);
     }
     // Linux becomes slow at finding a free ephemeral port once half of them are in use.
-    let wanted = u64::try_from(endpoints.saturating_mul(settings.tunnels)).unwrap_or(u64::MAX);
+    let wanted = u64::try_from(endpoints.saturating_mul(options.tunnels)).unwrap_or(u64::MAX);
     let ports = process::ephemeral_ports().and_then(|range| u64::try_from(range.count()).ok());
     if let Some(ports) = ports.filter(|ports| wanted > ports / 2) {
         log::ephemeral_ports_low(endpoints, ports);
@@ -165,12 +164,12 @@ fn limit_tunnels_to_descriptors(settings: &mut Settings) -> Result<(), Refusal> 
 /// ports. Assumes that the proxy port uses TLS if the upstream port does.
 fn curl_target(agent: &Agent) -> Option<String> {
     let defaults = Server::default();
-    let server = &agent.settings.server;
+    let server = &agent.options.server;
     if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
         return None;
     }
     let authority = format_host_port(&server.host, defaults.proxy.port());
-    Some(match (agent.settings.wire, agent.root_cas()) {
+    Some(match (agent.options.transport, agent.root_cas()) {
         (Transport::Plain | Transport::Cluster, _) => format!("http://{authority}/"),
         (Transport::Profile(_), None) => format!("https://{authority}/"),
         (Transport::Profile(_), Some(file)) => {

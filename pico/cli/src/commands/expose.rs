@@ -5,7 +5,7 @@ use super::screen::OutputMode;
 use super::watch::ConfigWatch;
 use super::{agent, endpoint_name, flag, option, public_port};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use pico_core::agent::Listener;
+use pico_core::agent::ListenerOptions;
 use pico_io::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
 use pico_io::log::{self, Part};
 use pico_io::run::Failure;
@@ -25,10 +25,10 @@ pub(super) enum CommandForm {
 /// The service that a command line names.
 enum ExposedService {
     /// An HTTP service, and whether it uses TLS.
-    Http(Listener, bool),
-    Tcp(Listener),
-    Udp(Listener),
-    Folder(Listener, Folder),
+    Http(ListenerOptions, bool),
+    Tcp(ListenerOptions),
+    Udp(ListenerOptions),
+    Folder(ListenerOptions, Folder),
 }
 
 impl ExposedService {
@@ -174,7 +174,7 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
 /// Applies the flags of [`access_flags`].
 fn apply_access_flags(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
     if matches!(matches.try_get_one::<bool>(PRIVATE_ARG), Ok(Some(true))) {
-        if name == TCP && agent.settings.token.is_none() {
+        if name == TCP && agent.options.token.is_none() {
             let why = "--private requires a token; run pico login, or set connect.token-file";
             return Err(Refusal(why.into()));
         }
@@ -277,15 +277,16 @@ pub(super) fn run<P: Platform>(
     }
     let (mut agent, show) = load_settings(name, form, matches, sources)?;
     if let CommandForm::Short = form {
-        agent.password_wins = true;
-        agent.machine = (!matches.contains_id(ENDPOINT_ARG)).then(endpoint_name::machine_id);
+        agent.options.prefer_protected_agents = true;
+        agent.options.machine =
+            (!matches.contains_id(ENDPOINT_ARG)).then(endpoint_name::machine_id);
     }
     if let (HTTP, CommandForm::Short) = (name, form) {
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
     let has_port_flag = public_port::is_requested(matches);
     // A generated name depends on the protocol, and a port belongs to one name.
-    let has_generated_name = agent.machine.is_some();
+    let has_generated_name = agent.options.machine.is_some();
     if name == UDP && has_port_flag && has_generated_name && show == OutputMode::Auto {
         log::write_stderr("to share the port with pico tcp, give both commands the same --name");
     }
@@ -300,7 +301,7 @@ pub(super) fn load_settings(
     sources: config::Sources,
 ) -> Result<(Agent, OutputMode), Refusal> {
     let loaded = Agent::load(sources, name == START_COMMAND);
-    let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
+    let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.token());
     let named = matches.try_get_one::<String>(ADDR_ARG).ok().flatten().map(|addr| {
         let endpoint = choose_endpoint_name(name, form, matches, addr, token)?;
         ExposedService::parse(name, &endpoint, addr)
@@ -337,7 +338,7 @@ pub(super) fn load_settings(
         (_, true) => OutputMode::Json,
         (false, false) => OutputMode::Auto,
     };
-    if show == OutputMode::Quiet && agent.gates.has_links() {
+    if show == OutputMode::Quiet && agent.links.has_links() {
         let why = "--quiet would hide the private link, which is never logged; use --json instead";
         return Err(Refusal(why.into()));
     }
@@ -346,10 +347,11 @@ pub(super) fn load_settings(
     if show != OutputMode::Quiet && !is_set("log.level") {
         agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
     }
-    agent.settings.grace = super::daemon::grace_period(&effective).unwrap_or(agent.settings.grace);
+    agent.options.grace_period =
+        super::daemon::grace_period(&effective).unwrap_or(agent.options.grace_period);
     // A browser tab keeps WebSockets and long polls open for as long as the agent would wait.
     if matches!(form, CommandForm::Short) && io::stdout().is_terminal() && !is_set("grace-period") {
-        agent.settings.grace = TERMINAL_GRACE;
+        agent.options.grace_period = TERMINAL_GRACE;
     }
     if matches!((form, show), (CommandForm::Short, OutputMode::Auto)) && !is_set("connect.url") {
         log::write_stderr("using the server on this machine; to use another, run pico login");

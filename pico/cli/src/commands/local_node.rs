@@ -117,7 +117,10 @@ impl LocalNode {
             self.config_value("proxy.public-url").map(|url| url.trim_end_matches('/').into());
         configured.or_else(|| {
             let wildcard = self.acme_domains().find(|name| name.starts_with("*."))?;
-            Some(https_url(wildcard, self.server.node.https_port.unwrap_or(self.server.proxy.port())))
+            Some(https_url(
+                wildcard,
+                self.server.node.https_port.unwrap_or(self.server.proxy.port()),
+            ))
         })
     }
 

@@ -63,7 +63,7 @@ impl ConfigWatch {
             load: Box::new(load),
             notify: Box::new(move |agent, changes| {
                 on_reload(agent);
-                screen.show_reloaded(&agent.options().listeners, changes);
+                screen.show_reloaded(&agent.options.listeners, changes);
             }),
         })
     }

@@ -20,12 +20,13 @@ mod tcp;
 mod token_origin;
 
 pub use folder::Folder;
+use folder::ServedFolder;
 use host_header::parse_host_header;
 use http_version::HttpVersion;
 use inspector::InspectorSettings;
 pub use keys::KEYS;
 pub use links::PrivateLinks;
-use listener::{ConfiguredListener, ListenerSettings, Target};
+use listener::{ListenerSettings, Target};
 pub use listener_keys::ListenerKind;
 use profiles::show_effective_proxy;
 pub use public_ports::PublicPort;
@@ -48,7 +49,7 @@ use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;
 use crate::transport::tls::{ClientTls, SuppliedTls};
 use pico_core::Limits;
-use pico_core::agent::{HostHeader, Listener, Options, Server, Settings, service_name};
+use pico_core::agent::{BearerToken, ListenerOptions, Options, Server, service_name};
 use pico_core::endpoints::Users;
 use pico_core::internal::login::AllowList;
 use pico_core::routing::EndpointId;
@@ -57,29 +58,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The configuration of an agent.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Agent {
     /// Log levels and format.
     pub logs: Logs,
     /// Resource limits and timeouts.
     pub limits: Limits,
-    /// Settings for the agent's state machine.
-    pub settings: Settings,
+    /// The options of the agent's state machine, with all listeners.
+    pub options: Options,
     /// The number of worker threads among which the listeners are divided.
     pub workers: u16,
     /// The optional access log file and its format.
     #[doc(hidden)]
     pub access_log: AccessLog,
-    /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
-    pub(crate) unresponsive_timeout: Duration,
-    /// How long a TCP connection may be suspended.
-    resume_timeout: Duration,
-    /// The budget that all workers share.
-    pub(crate) memory: pico_core::internal::memory::MemoryBudget,
     /// The file from which the token is read, if any.
     #[doc(hidden)]
     pub token_file: Option<PathBuf>,
@@ -96,8 +89,8 @@ pub struct Agent {
     pub proxy: ProxyChoice,
     /// The values of the `service` keys that a listener can override.
     defaults: ListenerSettings,
-    /// The listeners, in the order of `settings.listeners`.
-    listeners: Vec<ConfiguredListener>,
+    /// The folders that listeners and routes serve.
+    folders: Vec<ServedFolder>,
     /// The address of the admin port, if the agent has one.
     pub(crate) admin: Option<AdminAddress>,
     /// The settings of the request inspector, which only the command line runs.
@@ -105,33 +98,9 @@ pub struct Agent {
     pub inspector: InspectorSettings,
     /// The secrets of the listeners' private links.
     #[doc(hidden)]
-    pub gates: PrivateLinks,
-    /// Whether the agent reports who can reach its listeners, for the screen.
-    #[doc(hidden)]
-    pub report_access: bool,
-    /// Whether an endpoint's only agent serves until just before it exits. A program that calls
-    /// `shutdown` expects its endpoint to go offline at once.
-    #[doc(hidden)]
-    pub serves_while_stopping: bool,
-    /// Whether a password takes precedence among the agents of an endpoint, as for `pico http`.
-    #[doc(hidden)]
-    pub password_wins: bool,
-    /// Identifies this machine, if the endpoint's name is derived from the user and the service.
-    #[doc(hidden)]
-    pub machine: Option<u64>,
+    pub links: PrivateLinks,
     /// Whether an access restriction is empty or misspelled.
     has_ignored_guard: bool,
-    /// Whether the agent reports settings that do not suit a service.
-    #[doc(hidden)]
-    pub diagnose_services: bool,
-    /// Whether the agent distinguishes a gateway's 401 or 403 from a node's in its events.
-    #[doc(hidden)]
-    pub report_gateways: bool,
-    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
-    #[doc(hidden)]
-    pub log_refused_keys: bool,
-    /// The instance ID, if several agents of one process are to be listed as one.
-    pub(crate) instance: Option<u64>,
     /// The keys that the user has set and that have no effect on TCP and UDP listeners.
     given_http_keys: Vec<String>,
     public_ports: Vec<PublicPort>,
@@ -221,7 +190,7 @@ impl Agent {
         agent.login.clone_from(&layers.profile);
         let login = layers.profile.as_ref().filter(|_| layers.has_token_from_profile);
         agent.saved_login = login
-            .zip(agent.settings.token.as_ref())
+            .zip(agent.token())
             .map(|(profile, token)| SavedLogin::new(&profile.name, &profile.url, token));
         let mut settings = KEYS.effective_settings(&layers);
         show_effective_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
@@ -239,7 +208,19 @@ impl Agent {
 
     /// Replaces all listeners with `listener`. `tls` is true if its service uses TLS.
     #[doc(hidden)]
-    pub fn set_only_listener(&mut self, listener: Listener, tls: bool) -> Result<(), Refusal> {
+    pub fn set_only_listener(
+        &mut self,
+        listener: ListenerOptions,
+        tls: bool,
+    ) -> Result<(), Refusal> {
+        self.set_only_http_listener(listener, if tls { Target::Https } else { Target::Http })
+    }
+
+    fn set_only_http_listener(
+        &mut self,
+        mut listener: ListenerOptions,
+        target: Target,
+    ) -> Result<(), Refusal> {
         self.clear_listeners();
         if let Some(name) = self.defaults.protocol.layer4_name() {
             let kind = name.to_uppercase();
@@ -251,63 +232,46 @@ impl Agent {
             return Err(Refusal(unused));
         }
         let mut settings = self.defaults.clone();
-        let rule = (settings.access.check_link_lifetime())
+        listener.rule = (settings.access.check_link_lifetime())
             .and_then(|()| self.compile_http_rule(&mut settings.access, &listener.endpoint))
             .map_err(|why| Refusal(format!("service.access.{why}")))?;
-        if !tls && !self.has_https_route_flag() && settings.tls != ClientTls::default() {
+        let uses_tls = matches!(target, Target::Https) || self.has_https_route_flag();
+        if !uses_tls && settings.tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
-        let listener = Listener { host_header: settings.host_header.clone(), ..listener };
-        let target = if tls { Target::Https } else { Target::Http };
-        self.add_listener(listener, target, settings, rule).map_err(|wrong| {
+        self.add_listener(listener, target, &settings).map_err(|wrong| {
             let lines: Vec<_> = wrong.iter().map(|why| format!("service.tls.{why}")).collect();
             Refusal(lines.join("\n"))
         })?;
         self.apply_route_flags()
     }
 
-    /// Returns the options of the agent's state machine.
-    #[doc(hidden)]
-    pub fn options(&self) -> Options {
-        let mut options = Options::from(self.settings.clone());
-        options.unresponsive_timeout = self.unresponsive_timeout;
-        options.resume_timeout = self.resume_timeout;
-        options.memory = self.memory.clone();
-        options.diagnose_services = self.diagnose_services;
-        options.machine = self.machine;
-        options.report_gateways = self.report_gateways;
-        options.log_refused_keys = self.log_refused_keys;
-        options.report_access = self.report_access;
-        options.serves_while_stopping = self.serves_while_stopping;
-        options.prefer_protected_agents = self.password_wins;
-        self.complete_listeners(&mut options.listeners);
-        options
+    /// Replaces the token that the agent presents.
+    pub(crate) fn set_token(&mut self, token: Option<String>) {
+        self.options.token = token.map(BearerToken);
+    }
+
+    /// Returns the token that the agent presents.
+    pub fn token(&self) -> Option<&str> {
+        self.options.token.as_ref().map(|BearerToken(token)| token.as_str())
     }
 
     /// Returns the warnings that the agent logs at startup and that `pico config` prints.
     #[doc(hidden)]
     pub fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
-        let listeners = self.settings.listeners.iter().map(|listener| &listener.service);
-        let backends = || self.routes().map(|route| &route.options.backend);
-        let routes = backends().map(|backend| (&backend.service, &backend.transport));
-        for (service, transport) in listeners.zip(&self.settings.service_wires).chain(routes) {
-            if self.tls_profile_for(*transport).is_some_and(|profile| profile.config.tls.insecure) {
-                all.push(Warning::VerificationDisabled(service_name(service, *transport)));
+        let listeners = &self.options.listeners;
+        let services = listeners.iter().map(|listener| (&listener.service, listener.transport));
+        let routes = self.routes().map(|route| (&route.backend.service, route.backend.transport));
+        for (service, transport) in services.chain(routes) {
+            if self.tls_profile_for(transport).is_some_and(|profile| profile.config.tls.insecure) {
+                all.push(Warning::VerificationDisabled(service_name(service, transport)));
             }
         }
-        let own_headers = self.listeners.iter().map(|listener| &listener.settings.headers);
-        let route_headers = backends().map(|backend| &backend.headers);
-        let mut headers = own_headers.chain(route_headers).chain([&self.defaults.headers]);
-        if headers.any(|rules| !rules.is_empty()) {
-            let listeners = self.options().listeners;
-            // Listeners and routes inherit rules, so the same warning can occur many times.
-            let texts: BTreeSet<_> = listeners.iter().flat_map(headers::warnings).collect();
-            all.extend(texts.into_iter().map(Warning::Setting));
-        }
-        let folders = self.listeners.iter().filter_map(ConfiguredListener::folder);
-        let folders = folders.chain(self.routes().filter_map(|route| route.folder.as_ref()));
-        all.extend(folders.filter_map(Folder::warning).map(Warning::Setting));
+        // Listeners and routes inherit rules, so the same warning can occur many times.
+        let texts: BTreeSet<_> = listeners.iter().flat_map(headers::warnings).collect();
+        all.extend(texts.into_iter().map(Warning::Setting));
+        all.extend(self.folders.iter().filter_map(ServedFolder::warning).map(Warning::Setting));
         if let ProxyChoice::Unusable(variable, why) = &self.proxy {
             all.push(Warning::ProxyUnusable((*variable).to_owned(), why.clone()));
         }
@@ -330,17 +294,17 @@ impl Agent {
     /// Reads the token file and validates constraints that involve several keys.
     fn validate(&mut self, errors: &mut ConfigErrors) {
         if let Some(file) = &self.token_file {
-            if self.settings.token.is_some() {
+            if self.options.token.is_some() {
                 errors.add(
                     "connect.token-file: conflicts with connect.token; set only one of them".into(),
                 );
             }
-            self.settings.token = errors.ok_or_record(read_token(file));
-            self.settings.fresh_tokens = true;
+            self.set_token(errors.ok_or_record(read_token(file)));
+            self.options.can_refresh_token = true;
         }
         self.select_server_transport(errors);
         errors.ok_or_record(self.inspector.check_memory_limit());
-        errors.ok_or_record(self.settings.check().map_err(|why| why.to_string()));
+        errors.ok_or_record(self.options.validate().map_err(|why| why.to_string()));
     }
 }
 
@@ -351,20 +315,18 @@ impl Default for Agent {
             id: process::host_name().unwrap_or_else(|| "pico-agent".into()),
             agent: concat!("pico/", env!("CARGO_PKG_VERSION")).into(),
         };
-        let mut settings = Settings::new(server, me, Vec::new());
-        settings.log_requests = true;
+        let mut options = Options::new(server, me, Vec::new());
+        options.log_requests = true;
+        options.memory = crate::sys::memory::default_budget();
         let logs = Logs { levels: Level::Warn.into(), ..Logs::default() };
         // Accept the largest headers that any node can be configured to forward.
         let limits = Limits { head_bytes: HEAD_MAX, head_fields: FIELDS_MAX, ..Limits::default() };
         Self {
             logs,
             limits,
-            settings,
+            options,
             workers: 1,
-            memory: crate::sys::memory::default_budget(),
             access_log: AccessLog::default(),
-            unresponsive_timeout: Duration::from_secs(20),
-            resume_timeout: pico_core::internal::resume::DEFAULT_SUSPENSION_TIMEOUT,
             token_file: None,
             profiles: Vec::new(),
             secure: false,
@@ -373,23 +335,15 @@ impl Default for Agent {
             proxy_url: ProxyUrl::default(),
             proxy: ProxyChoice::default(),
             defaults: ListenerSettings::default(),
-            listeners: Vec::new(),
+            folders: Vec::new(),
             admin: None,
             inspector: InspectorSettings::default(),
             warnings: Vec::new(),
             login: None,
             saved_login: None,
             tenant_api: None,
-            report_access: false,
-            serves_while_stopping: false,
-            password_wins: false,
-            machine: None,
             has_ignored_guard: false,
-            diagnose_services: false,
-            report_gateways: false,
-            log_refused_keys: false,
-            instance: None,
-            gates: PrivateLinks::default(),
+            links: PrivateLinks::default(),
             given_http_keys: Vec::new(),
             public_ports: Vec::new(),
             dialers: Vec::new(),
@@ -408,10 +362,10 @@ pub fn read_token(file: &Path) -> Result<String, String> {
 
 /// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
 /// a URL. The flag in the result is true if the service uses TLS.
-pub fn parse_listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
+pub fn parse_listener(endpoint: &str, addr: &str) -> Result<(ListenerOptions, bool), Refusal> {
     let service = parse_service(addr).map_err(|why| Folder::add_path_hint(addr, why));
     let (endpoint, (service, tls)) = parse_arguments(parse_endpoint_id(endpoint), service)?;
-    Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))
+    Ok((ListenerOptions::new(endpoint, service), tls))
 }
 
 /// Returns the parsed `ENDPOINT` and `SERVICE` arguments, or the errors of both.

@@ -286,7 +286,7 @@ const SERVER: &[Key<Forward>] = &[
     ),
     key("token", "TOKEN", "")
         .help("Token to present to the server, or an invite")
-        .set(|f, text| secret::set_token(&mut f.token, text)),
+        .set(|f, text| secret::parse_token(text).map(|token| f.token = token)),
     key("token-file", "FILE", "")
         .help("File that contains the token on a single line. The file is reloaded when it changes")
         .set(|f, text| set_file(&mut f.token_file, text)),

@@ -55,7 +55,7 @@ pub fn agent_with(values: &[(String, String)]) -> Result<LoadedAgent, Refusal> {
     let (mut agent, _) = Agent::load(AGENT_KEYS.sources_with_overrides(None, values)?, false)?;
     let (listener, has_tls) = parse_listener("endpoint", "80")?;
     agent.set_only_listener(listener, has_tls)?;
-    Ok(LoadedAgent { options: agent.options(), limits: agent.limits })
+    Ok(LoadedAgent { options: agent.options, limits: agent.limits })
 }
 
 fn loaded(server: &Server) -> LoadedServer {

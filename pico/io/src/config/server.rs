@@ -163,8 +163,7 @@ impl Server {
         layers.add_locations(&mut errors);
         for guard in &layers.ignored_guards {
             // A mistake in the level itself must not select the level that tolerates mistakes.
-            if server.node.security_level >= SecurityLevel::Two || guard.key == "security-level"
-            {
+            if server.node.security_level >= SecurityLevel::Two || guard.key == "security-level" {
                 errors.add(guard.message.clone());
             }
             server.ignored_guards.push(guard.message.clone());
@@ -187,8 +186,8 @@ impl Server {
         // A public port needs up to three descriptors, but a range is rarely used up.
         let ports = self.node.public_ports.as_ref().map_or(0, |range| range.numbers.len());
         let ports = u64::try_from(3 * ports).unwrap_or(u64::MAX).min(descriptors / 4);
-        let share =
-            descriptors.saturating_sub(RESERVED_FDS + dns + ports) / u64::from(self.node.workers.max(1));
+        let share = descriptors.saturating_sub(RESERVED_FDS + dns + ports)
+            / u64::from(self.node.workers.max(1));
         // Each worker holds two descriptors for each listener.
         let listeners = u64::try_from(2 * self.fixed_ports.len()).unwrap_or(u64::MAX);
         let share = share.saturating_sub(listeners);
@@ -227,7 +226,11 @@ impl Server {
         }
         let loopback = self.gossip.ip().to_canonical().is_loopback();
         // If an invalid cluster key was already reported, do not also report a missing key.
-        if !loopback && self.keyring.is_empty() && !self.insecure && !errors.mentions("cluster.keys") {
+        if !loopback
+            && self.keyring.is_empty()
+            && !self.insecure
+            && !errors.mentions("cluster.keys")
+        {
             errors.add(format!(
                 "gossip.bind-addr: {} is not a loopback address, and traffic between nodes is \
                  unencrypted without cluster.keys; set a key (see pico keygen), bind to \
@@ -258,12 +261,8 @@ impl Server {
         }
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.token_ports.contains(&Port::Proxy);
-            let opened = EndpointsFile::open(
-                file,
-                requires_tokens,
-                self.node.security_level,
-                broken_lists,
-            );
+            let opened =
+                EndpointsFile::open(file, requires_tokens, self.node.security_level, broken_lists);
             self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
             if let Some(file) = &self.endpoints {
                 self.node.rules = Arc::new(file.rules());

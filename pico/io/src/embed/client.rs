@@ -83,12 +83,12 @@ impl Client {
         } = options;
         let mut agent = load_agent_config(&settings, &tls)?;
         if let Some(product) = product {
-            agent.settings.identity.agent.insert_str(0, &format!("{product} "));
+            agent.options.identity.agent.insert_str(0, &format!("{product} "));
         }
-        agent.instance = Some(process::random_seed()?.into_rng().next_u64());
+        agent.options.instance = Some(process::random_seed()?.into_rng().next_u64());
         process::raise_macos_descriptors();
         let source = match (token_callback, agent.token_file.take()) {
-            (Some(_), _) if agent.settings.token.is_some() => {
+            (Some(_), _) if agent.options.token.is_some() => {
                 let why = "a token callback conflicts with a token or a token file; set only one";
                 return Err(Error::new(ErrorKind::Config, why));
             }
@@ -97,8 +97,8 @@ impl Client {
             (None, Some(file)) if file.is_file() => Source::File(file),
             (None, _) => Source::Fixed,
         };
-        let tokens = TokenRefresher::new(source, agent.settings.token.take());
-        agent.settings.fresh_tokens = tokens.is_renewable();
+        let tokens = TokenRefresher::new(source, agent.options.token.take().map(|token| token.0));
+        agent.options.can_refresh_token = tokens.is_renewable();
         let forward =
             Arc::new(LazyForwardConfig::new(forward_settings(&settings, tcp_server), tls));
 
@@ -187,7 +187,7 @@ impl Client {
 
     /// Starts an agent with one listener, and waits until it is online.
     async fn open_tunnel(&self, endpoint: &str, agent: Box<Agent>) -> Result<Tunnel, Error> {
-        let rule = agent.options().listeners.pop().and_then(|listener| listener.rule);
+        let rule = agent.options.listeners.last().and_then(|listener| listener.rule.clone());
         let (mut tunnel, _) = self.open_job(endpoint, JobKind::Tunnel(agent)).await?;
         if let Some(Authentication::Link(link)) = rule.map(|rule| rule.authentication) {
             tunnel.link = Some(*link);
@@ -234,10 +234,10 @@ fn load_agent_config(settings: &[(String, String)], tls: &SuppliedTls) -> Result
     if !agent.secure && !tls.is_empty() {
         return Err(Refusal("server must start with https:// to use TLS options".into()));
     }
-    agent.settings.log_requests = false;
-    agent.report_gateways = true;
+    agent.options.log_requests = false;
+    agent.options.report_gateways = true;
     // Warn if an agent without a password shares a protected endpoint.
-    agent.report_access = true;
+    agent.options.report_access = true;
     Ok(agent)
 }
 
@@ -315,7 +315,7 @@ impl Drop for ExitGuard {
 /// Omits the settings, which contain secrets.
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let server = &self.0.agent.settings.server;
+        let server = &self.0.agent.options.server;
         f.debug_struct("Client").field("server", server).finish_non_exhaustive()
     }
 }

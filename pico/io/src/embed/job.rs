@@ -114,7 +114,7 @@ impl Job {
         match self.kind.take() {
             None => Ok(None),
             Some(JobKind::Tunnel(mut config)) => {
-                config.settings.token = token;
+                config.set_token(token);
                 let own = inbox.clone();
                 let log_sink =
                     Arc::new(move |log_event| own.send(Input::Log(id, Box::new(log_event))));

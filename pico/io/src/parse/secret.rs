@@ -45,11 +45,10 @@ pub fn read_admin_token(name: &str, file: &Path) -> Result<String, String> {
     read_token(name, file, invite::ADMIN_TOKEN_TAG)
 }
 
-/// Stores a configured token, or the token of an invite. An empty text unsets the token.
-pub(crate) fn set_token(token: &mut Option<String>, text: &str) -> Result<(), String> {
-    *token = invite::extract_token(text, invite::TOKEN_TAG)?
-        .or_else(|| (!text.is_empty()).then(|| text.into()));
-    Ok(())
+/// Returns a configured token, or the token of an invite, or `None` for an empty text.
+pub(crate) fn parse_token(text: &str) -> Result<Option<String>, String> {
+    let from_invite = invite::extract_token(text, invite::TOKEN_TAG)?;
+    Ok(from_invite.or_else(|| (!text.is_empty()).then(|| text.into())))
 }
 
 /// Rejects a signing key given by mistake, so that the key is never sent to a server.

@@ -33,7 +33,6 @@ pub struct Plan {
     /// The transport factory, of which each worker gets a clone.
     transports: TransportFactory,
     reload: Option<ReloadOptions>,
-    authority: Option<String>,
     folders: Folders,
 }
 
@@ -66,7 +65,6 @@ impl Plan {
             admin,
             transports,
             reload: None,
-            authority: None,
             folders,
         })
     }
@@ -83,13 +81,6 @@ impl Plan {
     #[must_use]
     pub fn with_reload(self, reload: ReloadOptions) -> Self {
         Self { reload: Some(reload), ..self }
-    }
-
-    /// Sets the `Host` header for a server that is dialed by its IP address.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_authority(self, authority: Option<String>) -> Self {
-        Self { authority, ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running agent.
@@ -231,10 +222,8 @@ impl Plan {
         &self,
         mailboxes: Mailboxes<Message>,
     ) -> Result<Vec<(Machine, DriverConfig<Message>)>, Refusal> {
-        let mut shared = self.agent.options();
-        shared.instance =
-            self.agent.instance.or(Some(self.seed.fork("instance").into_rng().next_u64()));
-        shared.authority.clone_from(&self.authority);
+        let mut shared = self.agent.options.clone();
+        shared.instance.get_or_insert_with(|| self.seed.fork("instance").into_rng().next_u64());
         let listeners = std::mem::take(&mut shared.listeners);
         let mut workers = self.agent.workers.max(1);
         if self.reload.is_some() {

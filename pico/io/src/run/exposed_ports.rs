@@ -33,7 +33,7 @@ struct Mark {
 impl ExposedPorts {
     pub(super) fn new(agent: &Agent, clock: Clock) -> Self {
         let inspector_port = agent.inspector.bound_port;
-        let linger = agent.settings.grace + HANDOVER_MARGIN;
+        let linger = agent.options.grace_period + HANDOVER_MARGIN;
         let exposed = Self { clock, inspector_port, linger, marks: Mutex::default() };
         exposed.update(agent);
         exposed
@@ -42,8 +42,7 @@ impl ExposedPorts {
     /// Marks the ports of the TCP listeners of `agent`. Other marks remain until their listeners
     /// have drained.
     pub(super) fn update(&self, agent: &Agent) {
-        let listeners = agent.options().listeners;
-        let sockets = listeners.iter().filter(|listener| {
+        let sockets = agent.options.listeners.iter().filter(|listener| {
             listener.tcp.is_some_and(|tcp| !tcp.udp) && listener.in_process.is_none()
         });
         let services = sockets

@@ -41,17 +41,15 @@ impl Folders {
         agent: &mut Agent,
         mut add_service: impl FnMut(Dialer) -> Option<u16>,
     ) -> io::Result<()> {
-        for folder in agent.folders_mut() {
-            if let Some((_, index)) = self.0.iter().find(|(site, _)| *site == folder.site) {
-                folder.service_index = *index;
-                continue;
+        agent.attach_folders(|site| {
+            if let Some((_, index)) = self.0.iter().find(|(running, _)| running == site) {
+                return Ok(*index);
             }
             let (dialer, acceptor) = in_process::service_pair();
-            folder::spawn(folder.site.clone(), acceptor)?;
-            folder.service_index =
-                add_service(dialer).ok_or_else(|| io::Error::other("too many folders"))?;
-            self.0.push((folder.site.clone(), folder.service_index));
-        }
-        Ok(())
+            folder::spawn(site.clone(), acceptor)?;
+            let index = add_service(dialer).ok_or_else(|| io::Error::other("too many folders"))?;
+            self.0.push((site.clone(), index));
+            Ok(index)
+        })
     }
 }

@@ -69,9 +69,8 @@ pub(super) fn watch(
     let mut invalid_count = 0;
     let mut report_status = status_reporter();
     // If passthrough is already in use, the node has logged this warning at startup.
-    let mut bypass = server
-        .passthrough_bypass_warning()
-        .filter(|_| !server.node.rules.uses_passthrough());
+    let mut bypass =
+        server.passthrough_bypass_warning().filter(|_| !server.node.rules.uses_passthrough());
     let mut no_provider =
         server.missing_provider_warning().filter(|_| !server.node.rules.uses_login());
     let poll = move || {

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Sends each new token in the agent's token file or profile to the workers, and logs a warning if
 /// the current token is about to expire.
 pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<Option<Watcher>> {
-    let Some(mut current) = agent.settings.token.clone() else { return Ok(None) };
+    let Some(mut current) = agent.token().map(String::from) else { return Ok(None) };
     let file = agent.token_file.clone();
     let mut end = Expiry::from_token(&current);
     end.warn_if_due(file.as_deref());

@@ -179,26 +179,26 @@ impl Agent {
     ) -> Result<(Self, Thread), Failure> {
         let (mut listener, _) = config::parse_listener(endpoint, &service.to_string())?;
         listener.host_header = HostHeader::Value(name.into());
-        let mut settings = config::Agent::default();
-        settings.settings.server.host = server.ip().to_string();
-        settings.settings.server.port = server.port();
-        settings.settings.identity.id = name.into();
+        let mut agent = config::Agent::default();
+        agent.options.server.host = server.ip().to_string();
+        agent.options.server.port = server.port();
+        agent.options.identity.id = name.into();
         if endpoint == tcp::ENDPOINT {
-            settings.set_only_tcp_listener(config::parse_tcp_listener(
+            agent.set_only_tcp_listener(config::parse_tcp_listener(
                 endpoint,
                 &service.to_string(),
             )?)?;
         } else {
-            settings.settings.listeners = vec![listener];
+            agent.options.listeners = vec![listener];
         }
-        settings.settings.log_requests = false;
-        settings.settings.tunnels = tunnels;
+        agent.options.log_requests = false;
+        agent.options.tunnels = tunnels;
         let (sender, events) = channel();
         let log_sink: LogSink = Arc::new(move |event| {
             // The receiver may have been dropped, so ignore send errors.
             let _ = sender.send(event);
         });
-        let plan = agent::Plan::new(settings, log_sink)?;
+        let plan = agent::Plan::new(agent, log_sink)?;
         let drain = Box::new(plan.drain());
         let run = move || plan.run::<P>(false).map(|_| ());
         let thread = spawn(name, run)?;

@@ -42,7 +42,9 @@ pub(super) fn add_join_failure_cause(
     server: &Server,
     resolver: &Resolver,
 ) -> Problem {
-    if !fetch_members(admin).is_ok_and(|nodes| has_failed_to_join(&nodes, &server.node.seeds, resolver)) {
+    if !fetch_members(admin)
+        .is_ok_and(|nodes| has_failed_to_join(&nodes, &server.node.seeds, resolver))
+    {
         return problem;
     }
     Problem::new(

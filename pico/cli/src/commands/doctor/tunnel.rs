@@ -165,8 +165,7 @@ impl TestTunnel {
         let profile = &subject.profile;
         let ((host, port), path, secure) =
             split_url(&profile.url, &["http"]).map_err(io::Error::other)?;
-        let mut keys =
-            vec![("connect.tunnels", "1".to_owned()), ("service.access.public", "true".into())];
+        let mut keys = vec![("connect.tunnels", "1".to_owned())];
         keys.extend(profile.token.clone().map(|token| ("connect.token", token)));
         let root_cas = profile.root_cas.as_ref().filter(|_| secure);
         keys.extend(root_cas.map(|file| ("connect.tls.root-cas", file.display().to_string())));
@@ -194,14 +193,16 @@ impl TestTunnel {
         let mut agent = Agent::load(Sources::from_values(keys), false)?.0;
         let (mut listener, _) = config::parse_listener(endpoint, &service_address.to_string())?;
         listener.host_header = HostHeader::Value(secret.clone());
-        agent.settings.listeners = vec![listener];
+        listener.public = true;
+        agent.options.listeners = vec![listener];
+        agent.options.authority = authority;
         // Nodes then do not report the end of the test as an outage.
-        agent.settings.identity.agent.insert_str(0, history::Agent::DOCTOR_PREFIX);
-        agent.report_gateways = true;
+        agent.options.identity.agent.insert_str(0, history::Agent::DOCTOR_PREFIX);
+        agent.options.report_gateways = true;
         let _ = PresentedToken::from_config(&agent).install_diagnosis();
         let (sender, log_events) = channel();
         let sink: LogSink = Arc::new(move |event| drop(sender.send(event)));
-        let plan = Plan::new(agent, sink)?.with_authority(authority);
+        let plan = Plan::new(agent, sink)?;
         let drain = plan.drain();
         spawn("doctor-agent", move || plan.run::<P>(false))?;
         let stop = Box::new(move || {

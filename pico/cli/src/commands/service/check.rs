@@ -232,7 +232,7 @@ fn agent_requirements(
     let (_, settings) = Agent::load(AGENT_KEYS.sources(matches), false)?;
     require_explicit_server(&settings, "connect.url")?;
     let (agent, _) = expose::load_settings(name, form, matches, AGENT_KEYS.sources(matches))?;
-    if agent.gates.has_links() {
+    if agent.links.has_links() {
         let why = "a service cannot have a private link, which would appear in the system's log and \
             change at each restart; use --allow or --basic-auth instead";
         return Err(Refusal(why.into()));
@@ -243,16 +243,16 @@ fn agent_requirements(
     let profile = agent.login.as_ref().map(|login| login.name.clone());
     let url = profile.clone().filter(|_| name == "http").and_then(|profile| {
         let pattern = ProfileSelection::Variable(profile).load().ok()??.1.public_url?;
-        Some(pattern.replacen('*', agent.settings.listeners.first()?.endpoint.as_str(), 1))
+        Some(pattern.replacen('*', agent.options.listeners.first()?.endpoint.as_str(), 1))
     });
-    let listeners = agent.options().listeners;
+    let listeners = &agent.options.listeners;
     let services: Vec<_> = listeners.iter().flat_map(service_locations).collect();
     let is_local =
         |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let pinned_endpoint =
-        listeners.first().filter(|_| matches!(form, CommandForm::Short)).map(|listener| {
-            endpoint_name::pin(agent.settings.token.as_deref(), listener.endpoint.as_str())
-        });
+    let pinned_endpoint = listeners
+        .first()
+        .filter(|_| matches!(form, CommandForm::Short))
+        .map(|listener| endpoint_name::pin(agent.token(), listener.endpoint.as_str()));
     let needs = Requirements {
         pinned_endpoint,
         profile,
@@ -268,13 +268,13 @@ fn agent_requirements(
 /// Warns about each endpoint that the agent's token does not cover. This is not an error, because
 /// the token can be replaced after the installation.
 fn warn_about_uncovered_endpoints(agent: &Agent) {
-    let Some(presented) = agent.settings.token.as_deref() else { return };
+    let Some(presented) = agent.token() else { return };
     let patterns = endpoint_name::allowed_patterns(Some(presented));
     // Only the server can determine what a token without a list of endpoints allows.
     if patterns.is_empty() {
         return;
     }
-    for listener in &agent.settings.listeners {
+    for listener in &agent.options.listeners {
         let endpoint = &listener.endpoint;
         if !patterns.iter().any(|pattern| pattern.fits(endpoint))
             && let Some(why) = token::diagnose(presented, endpoint.as_str(), Clock::unix_now())

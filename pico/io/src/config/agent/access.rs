@@ -1,7 +1,6 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
 use super::Agent;
-use super::listener::ListenerRule;
 use super::listener_keys::{ListenerKey, Section};
 use crate::config::endpoints::closed_warning;
 use crate::config::layers::BrokenLists;
@@ -9,7 +8,7 @@ use crate::config::listener_item::ListenerItem;
 use crate::config::tls::set_file;
 use crate::config::users::read_users_file;
 use crate::config::value::{flag, parse_long_duration};
-use pico_core::endpoints::{Authentication, Users};
+use pico_core::endpoints::{Authentication, Rule, Users};
 use pico_core::internal::passwords::add_user;
 use pico_core::internal::rules::{KEYS, Key, RuleKeys, clean_user};
 use pico_core::routing::EndpointId;
@@ -53,7 +52,7 @@ impl Agent {
         &mut self,
         access: &mut ServiceAccess,
         endpoint: &EndpointId,
-    ) -> Result<ListenerRule, String> {
+    ) -> Result<Option<Rule>, String> {
         let conflict = match (access.private, access.is_set("allow"), access.is_set("users-file")) {
             (true, ..) | (_, true, _) | (.., true) if access.public => {
                 "public: conflicts with a password, access.allow (--allow) and access.private (--private)"
@@ -72,14 +71,15 @@ impl Agent {
         Err(format!("{conflict}; set only one of them"))
     }
 
-    /// Returns a listener's rule, with a private link of the lifetime `link`. The lists, which can
-    /// be long, move from `access` into the rule. An error starts with its key.
+    /// Returns a listener's rule, with a private link of the lifetime `link`, or `None` if nothing
+    /// restricts the listener. The lists, which can be long, move from `access` into the rule. An
+    /// error starts with its key.
     pub(super) fn compile_rule(
         &mut self,
         access: &mut ServiceAccess,
         endpoint: &EndpointId,
         link: Option<Duration>,
-    ) -> Result<ListenerRule, String> {
+    ) -> Result<Option<Rule>, String> {
         if let Some(file) =
             access.users_file.as_ref().filter(|path| !self.users.contains_key(*path))
         {
@@ -99,13 +99,16 @@ impl Agent {
         let mut keys = std::mem::take(&mut access.keys);
         let warnings = KEYS.iter().flat_map(|key| key.warnings(&mut keys));
         self.warnings.extend(warnings.map(|why| format!("{endpoint}: access.{why}")));
-        // The secret of a link is generated later, so an empty list of users stands in for it.
         let rule = keys.validate(endpoint.into(), users.is_some() || link.is_some(), false);
         let mut rule = rule.map_err(|why| why.to_string())?;
-        if !has_login {
+        if let Some(lifetime) = link {
+            let link = self.links.create(endpoint, lifetime)?;
+            rule.authentication = Authentication::Link(link.into());
+        } else if !has_login {
             rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
         }
-        self.gates.add_rule(rule, link)
+        let is_open = rule == Rule::new(endpoint.into(), Authentication::Public);
+        Ok((!is_open).then_some(rule))
     }
 
     /// Requires HTTP Basic authentication for the listener that is set next, and accepts

@@ -7,8 +7,9 @@ use crate::folder::Site;
 use crate::log;
 use crate::parse::address::parse_service;
 use crate::parse::file_name::expand_home;
-use pico_core::agent::Listener;
+use pico_core::agent::ListenerOptions;
 use pico_core::internal::agent::InProcess;
+use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -16,11 +17,16 @@ use std::sync::LazyLock;
 #[derive(Clone, Debug)]
 pub struct Folder {
     pub(crate) site: Site,
-    /// The index of the folder's in-process service. Until the folder's server has been started,
-    /// no service has this index.
-    pub(crate) service_index: u16,
     /// The name of the service in events. It contains a path separator, unlike a network address.
     name: String,
+}
+
+/// A folder, and the indexes of the listener and the route that serve it.
+#[derive(Clone, Debug)]
+pub(super) struct ServedFolder {
+    folder: Folder,
+    listener: usize,
+    route: Option<usize>,
 }
 
 impl Folder {
@@ -64,7 +70,7 @@ impl Folder {
         }
         let slash = if addr.contains(std::path::is_separator) { "" } else { "/" };
         let site = Site { path, spa: false, mount_prefix: None };
-        Ok(Self { site, service_index: u16::MAX, name: format!("{}{slash}", log::escape(addr)) })
+        Ok(Self { site, name: format!("{}{slash}", log::escape(addr)) })
     }
 
     /// Checks that the folder can be read now.
@@ -95,40 +101,63 @@ impl Folder {
         }
     }
 
-    /// Returns the in-process service that serves the folder.
+    /// Returns the folder's in-process service. No service has its index until
+    /// [`Agent::attach_folders`] replaces it.
     pub(super) fn service(&self) -> InProcess {
-        InProcess { index: self.service_index, name: self.name.clone() }
+        InProcess { index: u16::MAX, name: self.name.clone() }
+    }
+}
+
+impl ServedFolder {
+    pub(super) fn warning(&self) -> Option<String> {
+        self.folder.warning()
     }
 }
 
 impl Agent {
     /// Replaces all listeners with one that serves `folder`. `listener` has a placeholder service.
     #[doc(hidden)]
-    pub fn set_only_folder(&mut self, listener: Listener, folder: Folder) -> Result<(), Refusal> {
+    pub fn set_only_folder(
+        &mut self,
+        listener: ListenerOptions,
+        folder: Folder,
+    ) -> Result<(), Refusal> {
         self.defaults.protocol = HttpVersion::Http1;
-        self.set_only_listener(listener, false)?;
-        self.listeners[0].target = Target::Folder(folder);
-        Ok(())
+        self.set_only_http_listener(listener, Target::Folder(folder))
     }
 
     /// Makes the only listener serve its folder as a single-page app.
     #[doc(hidden)]
     pub fn set_spa(&mut self) -> Result<(), Refusal> {
         let why = "--spa requires a folder as SERVICE; for a route, write --route /app=./dist,spa";
-        let target = self.listeners.first_mut().map(|listener| &mut listener.target);
-        let Some(Target::Folder(folder)) = target else { return Err(Refusal(why.into())) };
-        folder.site.spa = true;
+        let is_first_listener =
+            |served: &&mut ServedFolder| served.listener == 0 && served.route.is_none();
+        let Some(served) = self.folders.iter_mut().find(is_first_listener) else {
+            return Err(Refusal(why.into()));
+        };
+        served.folder.site.spa = true;
         Ok(())
     }
 
-    /// Iterates over the folders of all listeners and routes.
-    pub(crate) fn folders_mut(&mut self) -> impl Iterator<Item = &mut Folder> {
-        self.listeners.iter_mut().flat_map(|listener| {
-            let own =
-                if let Target::Folder(folder) = &mut listener.target { Some(folder) } else { None };
-            let routes = listener.routes.iter_mut().filter_map(|route| route.folder.as_mut());
-            own.into_iter().chain(routes)
-        })
+    /// Records that a listener, or one of its routes, serves `folder`.
+    pub(super) fn add_folder(&mut self, listener: usize, route: Option<usize>, folder: Folder) {
+        self.folders.push(ServedFolder { folder, listener, route });
+    }
+
+    /// Connects each folder to the in-process service whose index `service_for` returns.
+    pub(crate) fn attach_folders(
+        &mut self,
+        mut service_for: impl FnMut(&Site) -> io::Result<u16>,
+    ) -> io::Result<()> {
+        for ServedFolder { folder, listener, route } in &self.folders {
+            let listener = &mut self.options.listeners[*listener];
+            let service = match route {
+                Some(route) => &mut listener.routes[*route].backend.in_process,
+                None => &mut listener.in_process,
+            };
+            *service = Some(InProcess { index: service_for(&folder.site)?, ..folder.service() });
+        }
+        Ok(())
     }
 }
 

@@ -3,14 +3,14 @@
 use super::{Agent, parse_listener};
 use crate::config::Refusal;
 use crate::driver::in_process;
-use pico_core::agent::Listener;
+use pico_core::agent::ListenerOptions;
 use pico_core::internal::agent::InProcess;
 use std::sync::Arc;
 
 impl Agent {
     /// Builds a listener with a placeholder service, for `serve_in_process`.
     #[doc(hidden)]
-    pub fn in_process_listener(endpoint: &str) -> Result<Listener, Refusal> {
+    pub fn in_process_listener(endpoint: &str) -> Result<ListenerOptions, Refusal> {
         Ok(parse_listener(endpoint, "localhost:80")?.0)
     }
 
@@ -19,7 +19,8 @@ impl Agent {
     pub(crate) fn serve_in_process(&mut self, index: usize, name: &str) -> in_process::Listener {
         let (dialer, acceptor) = in_process::service_pair();
         let number = self.dialers.len().try_into().expect("an agent has few in-process services");
-        self.listeners[index].in_process = Some(InProcess { index: number, name: name.to_owned() });
+        self.options.listeners[index].in_process =
+            Some(InProcess { index: number, name: name.to_owned() });
         self.dialers.push(Arc::new(dialer));
         acceptor
     }

@@ -1,7 +1,7 @@
 //! The items of the `listeners` list in the configuration file.
 
 use super::health_check::NOT_FOR_TCP;
-use super::listener::{Address, ListenerSettings, Target};
+use super::listener::{ListenerSettings, Target};
 use super::listener_keys::{ListenerKey, ListenerKind, Scope, Section};
 use super::public_ports::{self, PortRequest};
 use super::routes::is_route_key;
@@ -13,7 +13,7 @@ use crate::config::value::flag;
 use crate::parse::address::parse_service;
 use crate::parse::yaml::{Entry, Position};
 use crate::transport::tls::ClientTls;
-use pico_core::agent::{HealthProbe, HostHeader, Listener, Service};
+use pico_core::agent::{HealthProbe, HostHeader, ListenerOptions, Service};
 use pico_core::head::valid_value;
 use pico_core::host::Transport;
 use pico_core::routing::EndpointId;
@@ -35,33 +35,43 @@ impl Agent {
             positions: BTreeMap::new(),
             has_https: false,
         };
-        let added = layers.listeners.iter().filter_map(|item| reader.add_item(item)).count();
+        let added: Vec<_> =
+            layers.listeners.iter().filter_map(|item| reader.add_item(item)).collect();
         let has_https = reader.has_https;
         // After an error in a listener, the indexes of the lists can differ.
-        if added == layers.listeners.len() {
-            self.add_route_items(&layers.listeners, errors);
+        if added.len() == layers.listeners.len() {
+            self.add_route_items(&layers.listeners, added, errors);
         }
-        let has_https = has_https
-            || self.routes().any(|route| route.options.backend.transport != Transport::Plain);
+        let has_https =
+            has_https || self.routes().any(|route| route.backend.transport != Transport::Plain);
         if runnable && !has_https && self.defaults.tls != ClientTls::default() {
             errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
         }
     }
 }
 
-/// Adds the items to an agent. Its `add` methods return `None` if a listener or its rule is missing
-/// because of an error.
+/// Adds the items to an agent. Its `add` methods return the listener's settings, which its routes
+/// inherit, or `None` if the listener or its rule is missing because of an error.
 struct ItemReader<'a> {
     agent: &'a mut Agent,
     layers: &'a Layers,
     errors: &'a mut ConfigErrors,
-    /// The position of each listener so far, by its address and whether it serves UDP.
-    positions: BTreeMap<(Address, bool), Position>,
+    /// The position of each listener so far.
+    positions: BTreeMap<ListenerAddress, Position>,
     has_https: bool,
 }
 
+/// What distinguishes a listener from the others.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ListenerAddress {
+    endpoint: EndpointId,
+    host: String,
+    port: u16,
+    is_udp: bool,
+}
+
 impl ItemReader<'_> {
-    fn add_item(&mut self, item: &ListenerItem) -> Option<()> {
+    fn add_item(&mut self, item: &ListenerItem) -> Option<ListenerSettings> {
         let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
         if let Some(addr) = item.entries.iter().find(is_path) {
             return self.add_folder(item, addr);
@@ -83,7 +93,7 @@ impl ItemReader<'_> {
         implied.unwrap_or(self.agent.defaults.protocol)
     }
 
-    fn add_http(&mut self, item: &ListenerItem) -> Option<()> {
+    fn add_http(&mut self, item: &ListenerItem) -> Option<ListenerSettings> {
         let mut settings = self.read_keys(item, ListenerKind::Http);
         let [endpoint, addr] = item.require_endpoint_and_addr(self.errors)?;
         let id = item.parse_value(endpoint, self.errors, parse_endpoint_id);
@@ -97,8 +107,7 @@ impl ItemReader<'_> {
         {
             self.errors.add(item.value_error(entry, format!("addr {NEEDS_HTTPS}")));
         }
-        let listener =
-            Listener { endpoint: id?, service, host_header: settings.host_header.clone() };
+        let mut listener = ListenerOptions::new(id?, service);
         self.has_https |= secure;
         self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
         self.check_duplicate(item, &listener.endpoint, &listener.service, ListenerKind::Http);
@@ -108,12 +117,13 @@ impl ItemReader<'_> {
         let has_valid_rule = rule.is_some();
         let target = if secure { Target::Https } else { Target::Http };
         // Without its rule, the listener is added only to report its other errors.
-        let added = self.agent.add_listener(listener, target, settings, rule.unwrap_or_default());
+        listener.rule = rule.flatten();
+        let added = self.agent.add_listener(listener, target, &settings);
         added.map_err(|wrong| self.report_tls_errors(item, &wrong)).ok()?;
-        has_valid_rule.then_some(())
+        has_valid_rule.then_some(settings)
     }
 
-    fn add_folder(&mut self, item: &ListenerItem, addr: &Entry) -> Option<()> {
+    fn add_folder(&mut self, item: &ListenerItem, addr: &Entry) -> Option<ListenerSettings> {
         let mut settings = self.read_keys(item, ListenerKind::Folder);
         let folder = item.parse_value(addr, self.errors, Folder::parse);
         let endpoint = item.require("endpoint", self.errors)?;
@@ -124,21 +134,23 @@ impl ItemReader<'_> {
         let rule = self.agent.compile_http_rule(&mut settings.access, &id);
         let rule = self.errors.ok_or_record(rule.map_err(|why| item.error("access.", &why)))?;
         let listener = Agent::in_process_listener(id.as_str());
-        let listener = self.errors.ok_or_record(listener.map_err(|why| why.0))?;
+        let mut listener = self.errors.ok_or_record(listener.map_err(|why| why.0))?;
+        listener.rule = rule;
         let service = Service { host: folder.service().name, port: 0 };
         self.check_duplicate(item, &id, &service, ListenerKind::Folder);
-        let added = self.agent.add_listener(listener, Target::Folder(folder), settings, rule);
-        self.errors.ok_or_record(added.map_err(|why| why.concat()))
+        let added = self.agent.add_listener(listener, Target::Folder(folder), &settings);
+        self.errors.ok_or_record(added.map_err(|why| why.concat()))?;
+        Some(settings)
     }
 
-    fn add_raw(&mut self, item: &ListenerItem, kind: ListenerKind) -> Option<()> {
+    fn add_raw(&mut self, item: &ListenerItem, kind: ListenerKind) -> Option<ListenerSettings> {
         let mut settings = self.read_keys(item, kind);
         let [endpoint, addr] = item.require_endpoint_and_addr(self.errors)?;
         let id = item.parse_value(endpoint, self.errors, tcp::parse_tcp_endpoint);
         let is_udp = kind == ListenerKind::Udp;
         let parse = if is_udp { tcp::parse_udp_service } else { tcp::parse_tcp_service };
         let service = item.parse_value(addr, self.errors, parse);
-        let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
+        let listener = ListenerOptions::new(id?, service?);
         self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
         if let Some(entry) = item.first_value(public_ports::KEY) {
             self.errors.ok_or_record(read_value(item, entry, &mut settings));
@@ -150,7 +162,7 @@ impl ItemReader<'_> {
         if !is_udp {
             self.errors.ok_or_record(read_health_check(item, kind, &mut settings));
         }
-        let added = self.agent.add_raw_listener(listener.clone(), kind, settings);
+        let added = self.agent.add_raw_listener(listener.clone(), kind, &mut settings);
         match &added {
             Err(why) if is_udp => self.errors.add(item.error("", why)),
             // `read_keys` has reported a TCP listener's own HTTP restrictions.
@@ -159,7 +171,7 @@ impl ItemReader<'_> {
             Ok(()) => {}
         }
         self.check_duplicate(item, &listener.endpoint, &listener.service, kind);
-        added.ok()
+        added.is_ok().then_some(settings)
     }
 
     /// Reports the keys that a listener of this kind cannot have, and returns the defaults with
@@ -217,7 +229,12 @@ impl ItemReader<'_> {
         service: &Service,
         kind: ListenerKind,
     ) {
-        let key = (Address::new(endpoint, service), kind == ListenerKind::Udp);
+        let key = ListenerAddress {
+            endpoint: endpoint.clone(),
+            host: service.host.clone(),
+            port: service.port,
+            is_udp: kind == ListenerKind::Udp,
+        };
         if let Some(at) = self.positions.insert(key, item.position) {
             let why = format!("duplicate listener: same endpoint and addr as at {at}");
             self.errors.add(item.error("", &why));

@@ -10,7 +10,7 @@ use crate::config::value::{
 };
 use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_url;
-use crate::parse::secret::set_token;
+use crate::parse::secret::parse_token;
 use crate::parse::suggest::parse_keyword;
 use crate::parse::yaml::ROUTES_KEY;
 use crate::transport::proxy::{self, ProxyUrl};
@@ -91,12 +91,12 @@ const SERVER: &[Key<Agent>] = &[
             let ((host, port), path, tls) = split_url(text, &["http", "ws"])?;
             let prefix = path.trim_end_matches('/').to_owned();
             a.secure = tls;
-            a.settings.server = Server { host, port, prefix };
+            a.options.server = Server { host, port, prefix };
             Ok(())
         }),
     key("connect.token", "TOKEN", "")
         .help("Token that the agent presents to the server, or an invite")
-        .set(|a, text| set_token(&mut a.settings.token, text)),
+        .set(|a, text| parse_token(text).map(|token| a.set_token(token))),
     key("connect.token-file", "FILE", "")
         .help(
             "File that contains the token on a single line. The agent reloads the file when it \
@@ -124,7 +124,7 @@ const RESUMPTION: &[Key<Agent>] = &[key("service.resume-for", "DURATION", "5m")
         "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
                it; 0s disables resumption",
     )
-    .set(|a, text| parse_duration(text).map(|found| a.resume_timeout = found))];
+    .set(|a, text| parse_duration(text).map(|found| a.options.resume_timeout = found))];
 
 /// Timeouts and keep-alive for connections to services.
 const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
@@ -139,7 +139,7 @@ const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
             "Maximum time for a service to acknowledge a liveness probe before its open gRPC \
                streams fail, or off",
         )
-        .set(|a, text| parse_timeout(text).map(|found| a.unresponsive_timeout = found)),
+        .set(|a, text| parse_timeout(text).map(|found| a.options.unresponsive_timeout = found)),
     key("service.keep-alive", "true|false", "true")
         .help("Reuse connections to services for multiple requests. Required for NTLM")
         .set(|a, text| {
@@ -168,7 +168,7 @@ const TUNNEL: &[Key<Agent>] = &[
             "Maximum number of tunnels per endpoint. Additional tunnels go to other nodes for \
                failover, or let requests bypass large bodies on a high-latency link",
         )
-        .set(|a, text| parse_count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found)),
+        .set(|a, text| parse_count(text, TUNNELS_MAX).map(|found| a.options.tunnels = found)),
     key("connect.limit.streams", "NUMBER", "16384")
         .help("Maximum number of concurrent requests and WebSockets per tunnel")
         .set(|a, text| parse_count(text, 1 << 20).map(|found| a.limits.streams = found)),
@@ -197,7 +197,7 @@ const SHUTDOWN: &[Key<Agent>] = &[key("grace-period", "DURATION", "1m")
         "Maximum time for in-flight requests to finish after a shutdown signal. For pico http, \
            pico tcp and pico udp on a terminal, the default is 1s",
     )
-    .set(|a, text| parse_duration(text).map(|found| a.settings.grace = found))];
+    .set(|a, text| parse_duration(text).map(|found| a.options.grace_period = found))];
 
 /// Keys for the log and the access log.
 const LOGGING: &[Key<Agent>] = &[
@@ -223,7 +223,7 @@ const LOGGING: &[Key<Agent>] = &[
             "Include query strings in the access log and all other request output. Query \
                strings may contain secrets",
         )
-        .set(|a, text| flag(text).map(|found| a.settings.log_queries = found)),
+        .set(|a, text| flag(text).map(|found| a.options.log_queries = found)),
 ];
 
 /// The resources of the process.
@@ -240,7 +240,7 @@ const WORKERS: &[Key<Agent>] = &[
                limited to fit, and stalled transfers are reset if necessary",
         )
         .set(|a, text| {
-            crate::config::value::parse_memory_limit(text).map(|found| a.memory = found)
+            crate::config::value::parse_memory_limit(text).map(|found| a.options.memory = found)
         }),
 ];
 

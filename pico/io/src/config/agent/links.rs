@@ -1,29 +1,21 @@
-//! The parts of the listeners' rules that the released [`EndpointRule`] cannot express, such as
-//! private links (`spec/private-links.md`).
+//! The private links of an agent's listeners (`spec/private-links.md`).
 
-use super::listener::ListenerRule;
+use super::Agent;
 use crate::driver::process;
 use crate::sys::clock::Clock;
 use pico_core::UnixTime;
-use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, Authentication, EndpointRule, Rule};
+use pico_core::endpoints::Authentication;
 use pico_core::internal::agent::PrivateLink;
+use pico_core::routing::EndpointId;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 /// The secrets of the private links. Listeners that share an endpoint also share its requests, and
 /// so need the same link.
 #[derive(Clone, Default, Debug)]
 pub struct PrivateLinks {
-    secrets: BTreeMap<EndpointPattern, Secret>,
-}
-
-/// A listener's whole rule.
-#[derive(Clone, Debug)]
-pub(super) struct CompleteRule {
-    rule: Rule,
-    /// The lifetime of the listener's private link, if it has one.
-    link: Option<Duration>,
+    secrets: BTreeMap<EndpointId, Secret>,
 }
 
 #[derive(Clone)]
@@ -34,64 +26,55 @@ struct Secret {
 }
 
 impl PrivateLinks {
-    /// Splits off the released part of a listener's rule, and generates its link if that has a
-    /// lifetime.
-    pub(super) fn add_rule(
+    /// Returns a link to `endpoint`, and generates its secret if there is none yet.
+    pub(super) fn create(
         &mut self,
-        rule: Rule,
-        link: Option<Duration>,
-    ) -> Result<ListenerRule, String> {
-        if link.is_some() && !self.secrets.contains_key(&rule.endpoint) {
-            let random = process::random_bytes();
-            let random = random.map_err(|why| format!("private: cannot generate a link: {why}"))?;
-            self.secrets
-                .insert(rule.endpoint.clone(), Secret { random, created: Clock::unix_now() });
-        }
-        let mut released = EndpointRule::from(rule.clone());
-        if matches!(rule.authentication, Authentication::Login(_)) {
-            released.access = Access::Public;
-        }
-        let open = Rule::new(rule.endpoint.clone(), Authentication::Public);
-        let part = Rule::from(released.clone());
-        let needs_more = link.is_some() || part != rule;
-        Ok(ListenerRule {
-            released: (part != open).then_some(released),
-            complete: needs_more.then(|| Box::new(CompleteRule { rule, link })),
-        })
-    }
-
-    /// Keeps the links of the endpoints that were also private before a reload.
-    pub(crate) fn keep_links(&mut self, previous: &Self) {
-        for (endpoint, secret) in &mut self.secrets {
-            if let Some(kept) = previous.secrets.get(endpoint) {
-                secret.clone_from(kept);
+        endpoint: &EndpointId,
+        lifetime: Duration,
+    ) -> Result<PrivateLink, String> {
+        let secret = match self.secrets.entry(endpoint.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(slot) => {
+                let random = process::random_bytes()
+                    .map_err(|why| format!("private: cannot generate a link: {why}"))?;
+                slot.insert(Secret { random, created: Clock::unix_now() })
             }
-        }
+        };
+        // Round up, because `created` is rounded down.
+        Ok(secret.link(lifetime.as_secs().saturating_add(1)))
     }
 
     /// Returns whether any listener has a private link.
     pub fn has_links(&self) -> bool {
         !self.secrets.is_empty()
     }
+}
 
-    /// Completes the `released` part of a listener's rule, which a program may have changed.
-    pub(super) fn complete_rule(&self, complete: &CompleteRule, released: Option<Rule>) -> Rule {
-        let CompleteRule { mut rule, link } = complete.clone();
-        let part =
-            released.unwrap_or_else(|| Rule::new(rule.endpoint.clone(), Authentication::Public));
-        if let Some(lifetime) = link {
-            let secret = self.secrets.get(&rule.endpoint).expect("`add_rule` generates the secret");
-            // Round up, because `created` is rounded down.
-            let expires = secret.created.saturating_add(lifetime.as_secs()).saturating_add(1);
-            let link = PrivateLink::new(&secret.random, UnixTime::from_unix(expires));
-            rule.authentication = Authentication::Link(link.into());
-        } else if !matches!(rule.authentication, Authentication::Login(_)) {
-            rule.authentication = part.authentication;
+impl Agent {
+    /// Keeps the links of the endpoints that were also private before a reload. Their lifetimes
+    /// still count from the creation of the previous secrets.
+    pub(crate) fn keep_links(&mut self, previous: &PrivateLinks) {
+        for listener in &mut self.options.listeners {
+            if let Some(rule) = &mut listener.rule
+                && let Authentication::Link(link) = &mut rule.authentication
+                && let Some(new) = self.links.secrets.get(&listener.endpoint)
+                && let Some(kept) = previous.secrets.get(&listener.endpoint)
+            {
+                **link = kept.link(link.expires().as_unix().saturating_sub(new.created));
+            }
         }
-        rule.methods = part.methods;
-        rule.paths = part.paths;
-        rule.networks = part.networks;
-        rule
+        for (endpoint, secret) in &mut self.links.secrets {
+            if let Some(kept) = previous.secrets.get(endpoint) {
+                secret.clone_from(kept);
+            }
+        }
+    }
+}
+
+impl Secret {
+    fn link(&self, lifetime_seconds: u64) -> PrivateLink {
+        let expires = self.created.saturating_add(lifetime_seconds);
+        PrivateLink::new(&self.random, UnixTime::from_unix(expires))
     }
 }
 

@@ -83,7 +83,7 @@ impl Agent {
 
     /// Selects the HTTP proxy and the TLS settings for the connection to the server.
     pub(super) fn select_server_transport(&mut self, errors: &mut ConfigErrors) {
-        let Server { host, port, .. } = self.settings.server.clone();
+        let Server { host, port, .. } = self.options.server.clone();
         self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::env_var);
         let mut open = |profile| errors.ok_or_record_all("connect.tls.", profile);
         let tls = self.secure.then(|| {
@@ -95,7 +95,7 @@ impl Agent {
         });
         let tls = tls.and_then(&mut open);
         if let Some(profile) = tls.clone() {
-            self.settings.wire = self.add_dial_profile(DialProfile::Tls(profile));
+            self.options.transport = self.add_dial_profile(DialProfile::Tls(profile));
         }
         // An HTTPS proxy is verified against the same root CAs as the server.
         let roots = ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() };
@@ -113,7 +113,7 @@ impl Agent {
                 }
             }
             let transport = self.add_dial_profile(DialProfile::Connect(request));
-            self.settings.proxy =
+            self.options.proxy =
                 Some(Proxy { host: proxy.host, port: proxy.port, wire: transport });
         }
         if !used && self.tls != ClientTls::default() {

@@ -58,9 +58,9 @@ impl Agent {
     /// of the flag.
     #[doc(hidden)]
     pub fn request_public_port(&mut self, number: Option<u16>) -> Result<(), String> {
-        let listener = self.options().listeners.pop();
+        let listener = self.options.listeners.last();
         let Some((endpoint, tcp)) =
-            listener.and_then(|listener| Some((listener.endpoint, listener.tcp?)))
+            listener.and_then(|listener| Some((listener.endpoint.clone(), listener.tcp?)))
         else {
             return Ok(());
         };
@@ -73,12 +73,11 @@ impl Agent {
 
     /// Fails if a listener requests a port, but the agent cannot call the tenants' API.
     pub(super) fn check_port_credential(&self) -> Result<(), String> {
-        let can_manage = |token: &String| {
+        let can_manage = |token: &str| {
             is_credential(token.as_bytes())
                 && unverified_claims(token).as_ref().map(credential_scope) == Some("manage")
         };
-        let has_access =
-            self.tenant_api.is_some() && self.settings.token.as_ref().is_some_and(can_manage);
+        let has_access = self.tenant_api.is_some() && self.token().is_some_and(can_manage);
         let Some(port) = self.public_ports.first().filter(|_| !has_access) else { return Ok(()) };
         let protocol = if port.is_udp { " --udp" } else { "" };
         Err(format!(

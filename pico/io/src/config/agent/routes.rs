@@ -2,7 +2,7 @@
 
 mod draft;
 
-use super::listener::{ListenerSettings, Target};
+use super::listener::ListenerSettings;
 use super::{Agent, Folder, HttpVersion, NEEDS_HTTPS, items};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
@@ -10,26 +10,8 @@ use crate::parse::address::parse_service;
 use crate::parse::yaml::{Entry, ROUTES_KEY};
 pub(super) use draft::UnvalidatedRoute;
 use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
-use pico_core::endpoints::EndpointRule;
 use pico_core::internal::agent::HeaderRules;
 use std::collections::BTreeMap;
-
-/// A route of a listener.
-#[derive(Clone, Debug)]
-pub(super) struct Route {
-    pub(super) options: RouteOptions,
-    pub(super) folder: Option<Folder>,
-}
-
-impl Route {
-    /// Returns the route's options, with the header rules that it inherits from its listener.
-    pub(super) fn to_options(&self, inherited: &HeaderRules) -> RouteOptions {
-        let mut options = self.options.clone();
-        options.backend.in_process = self.folder.as_ref().map(Folder::service);
-        options.backend.headers = options.backend.headers.merged_with_parent(inherited);
-        options
-    }
-}
 
 /// Returns whether an entry of a listener belongs to its `routes`.
 pub(super) fn is_route_key(name: &str) -> bool {
@@ -59,29 +41,35 @@ impl Agent {
     }
 
     /// Iterates over the routes of all listeners.
-    pub(super) fn routes(&self) -> impl Iterator<Item = &Route> {
-        self.listeners.iter().flat_map(|listener| &listener.routes)
+    pub(super) fn routes(&self) -> impl Iterator<Item = &RouteOptions> {
+        self.options.listeners.iter().flat_map(|listener| &listener.routes)
     }
 
     /// Adds the routes and header rules of the file's listeners, and checks that the listeners of
-    /// each endpoint serve the same paths.
-    pub(super) fn add_route_items(&mut self, items: &[ListenerItem], errors: &mut ConfigErrors) {
+    /// each endpoint serve the same paths. `settings` has an entry for each item.
+    pub(super) fn add_route_items(
+        &mut self,
+        items: &[ListenerItem],
+        settings: Vec<ListenerSettings>,
+        errors: &mut ConfigErrors,
+    ) {
         let mut first_of_endpoint = BTreeMap::new();
-        for (index, item) in items.iter().enumerate() {
-            let listener = &mut self.listeners[index];
-            if matches!(listener.target, Target::Tcp(_) | Target::Udp) {
+        for (index, (item, mut settings)) in items.iter().zip(settings).enumerate() {
+            let listener = &mut self.options.listeners[index];
+            if listener.tcp.is_some() {
                 continue;
             }
-            items::read_headers(item, &mut listener.settings, errors);
+            items::read_headers(item, &mut settings, errors);
+            listener.headers.clone_from(&settings.headers);
             let entries: Vec<_> =
                 item.entries.iter().filter(|entry| is_route_key(&entry.name)).collect();
             let is_same_route = |a: &&Entry, b: &&Entry| {
                 a.name != ROUTES_KEY && a.name.split('.').next() == b.name.split('.').next()
             };
             for route in entries.chunk_by(is_same_route) {
-                errors.ok_or_record(self.add_route_item(index, item, route));
+                errors.ok_or_record(self.add_route_item(index, item, &settings, route));
             }
-            let endpoint = self.settings.listeners[index].endpoint.clone();
+            let endpoint = self.options.listeners[index].endpoint.clone();
             let first = *first_of_endpoint.entry(endpoint).or_insert(index);
             if first != index && errors.0.is_empty() {
                 errors.ok_or_record(self.check_replicas(items, first, index));
@@ -94,9 +82,10 @@ impl Agent {
         &mut self,
         index: usize,
         item: &ListenerItem,
+        settings: &ListenerSettings,
         entries: &[&Entry],
     ) -> Result<(), String> {
-        let mut draft = self.new_route(&self.listeners[index].settings);
+        let mut draft = self.new_route(settings);
         for entry in entries.iter().filter(|entry| !entry.expands_to_empty) {
             let result = match entry.name.split_once('.') {
                 None => draft.apply_flag(&entry.text),
@@ -129,20 +118,22 @@ impl Agent {
         let (Some(prefix), Some(addr)) = (&draft.prefix, &draft.addr) else {
             return Err("expected a route with the keys path and addr".into());
         };
-        let others = &self.listeners[index].routes;
-        if others.iter().any(|other| other.options.prefix == *prefix) {
+        let others = &self.options.listeners[index].routes;
+        if others.iter().any(|other| other.prefix == *prefix) {
             return Err(format!("{prefix} has two routes; remove one of them"));
         }
         if others.len() >= ROUTES_MAX {
             return Err(format!("expected at most {ROUTES_MAX} routes for one listener"));
         }
         let route = if Folder::is_path(addr) {
-            folder_route(prefix, addr, draft)
+            self.folder_route(index, prefix, addr, draft)
         } else {
             self.service_route(index, prefix, addr, draft)
         };
-        let route = route.map_err(|why| format!("{prefix}: {why}"))?;
-        self.listeners[index].routes.push(route);
+        let mut route = route.map_err(|why| format!("{prefix}: {why}"))?;
+        let listener = &mut self.options.listeners[index];
+        route.backend.headers = route.backend.headers.merged_with_parent(&listener.headers);
+        listener.routes.push(route);
         Ok(())
     }
 
@@ -152,7 +143,7 @@ impl Agent {
         prefix: &PathPrefix,
         addr: &str,
         draft: &UnvalidatedRoute,
-    ) -> Result<Route, String> {
+    ) -> Result<RouteOptions, String> {
         let (service, secure) =
             parse_service(addr).map_err(|why| Folder::add_path_hint(addr, why))?;
         let settings = &draft.settings;
@@ -172,10 +163,36 @@ impl Agent {
         backend.transport = transport;
         backend.protocol = Some(settings.protocol.to_protocol(http2));
         settings.apply_to_route(backend);
-        backend
-            .validate(&self.settings.listeners[index].endpoint)
-            .map_err(|why| why.to_string())?;
-        Ok(Route { options, folder: None })
+        backend.validate(&self.options.listeners[index].endpoint).map_err(|why| why.to_string())?;
+        Ok(options)
+    }
+
+    /// Creates a route to a folder. The folder's server removes the prefix itself, because it needs
+    /// the prefix for its redirects and listings.
+    fn folder_route(
+        &mut self,
+        index: usize,
+        prefix: &PathPrefix,
+        addr: &str,
+        draft: &UnvalidatedRoute,
+    ) -> Result<RouteOptions, String> {
+        if let Some(key) = draft.service_keys.first() {
+            return Err(format!("{key}: does not apply to a folder"));
+        }
+        if draft.strip_prefix == Some(false) {
+            return Err("strip-prefix: a route to a folder always strips its prefix".into());
+        }
+        let mut folder = Folder::parse(addr)?;
+        folder.site.mount_prefix = Some(prefix.clone());
+        folder.site.spa = draft.settings.spa;
+        let placeholder = Service { host: "localhost".into(), port: 80 };
+        let mut options = RouteOptions::new(prefix.clone(), placeholder);
+        options.backend.in_process = Some(folder.service());
+        options.backend.protocol = Some(Protocol::Http1);
+        options.backend.headers.clone_from(&draft.settings.headers);
+        let route_index = self.options.listeners[index].routes.len();
+        self.add_folder(index, Some(route_index), folder);
+        Ok(options)
     }
 
     /// Checks two listeners of one endpoint. The server picks either one regardless of the request,
@@ -186,11 +203,12 @@ impl Agent {
         first: usize,
         second: usize,
     ) -> Result<(), String> {
-        let rules = [first, second].map(|index| self.settings.service_rules[index].as_ref());
-        let paths = rules.map(|rule| rule.map_or(&[][..], |rule: &EndpointRule| &rule.paths));
-        let methods = rules.map(|rule| rule.map_or(&[][..], |rule: &EndpointRule| &rule.methods));
-        let prefixes = [first, second].map(|index| -> Vec<_> {
-            self.listeners[index].routes.iter().map(|route| &route.options.prefix).collect()
+        let listeners = [first, second].map(|index| &self.options.listeners[index]);
+        let rules = listeners.map(|listener| listener.rule.as_ref());
+        let paths = rules.map(|rule| rule.map_or(&[][..], |rule| &rule.paths));
+        let methods = rules.map(|rule| rule.map_or(&[][..], |rule| &rule.methods));
+        let prefixes = listeners.map(|listener| -> Vec<_> {
+            listener.routes.iter().map(|route| &route.prefix).collect()
         });
         let describe = |key: &str| {
             let item = &items[second];
@@ -214,29 +232,6 @@ impl Agent {
         }
         Ok(())
     }
-}
-
-/// Creates a route to a folder. The folder's server removes the prefix itself, because it needs the
-/// prefix for its redirects and listings.
-fn folder_route(
-    prefix: &PathPrefix,
-    addr: &str,
-    draft: &UnvalidatedRoute,
-) -> Result<Route, String> {
-    if let Some(key) = draft.service_keys.first() {
-        return Err(format!("{key}: does not apply to a folder"));
-    }
-    if draft.strip_prefix == Some(false) {
-        return Err("strip-prefix: a route to a folder always strips its prefix".into());
-    }
-    let mut folder = Folder::parse(addr)?;
-    folder.site.mount_prefix = Some(prefix.clone());
-    folder.site.spa = draft.settings.spa;
-    let placeholder = Service { host: "localhost".into(), port: 80 };
-    let mut options = RouteOptions::new(prefix.clone(), placeholder);
-    options.backend.protocol = Some(Protocol::Http1);
-    options.backend.headers.clone_from(&draft.settings.headers);
-    Ok(Route { options, folder: Some(folder) })
 }
 
 fn is_same_set<T: PartialEq>([one, other]: [&[T]; 2]) -> bool {

@@ -1,21 +1,21 @@
 //! Listeners for TCP and UDP endpoints (`spec/tcp.md`, `spec/udp.md`).
 
 use super::health_check::NOT_FOR_TCP;
-use super::listener::{Address, ListenerSettings, Target};
+use super::listener::{ListenerSettings, Target};
 use super::listener_keys::{ListenerKey, ListenerKind, Section};
 use super::{Agent, HttpVersion, parse_endpoint_id};
 use crate::config::Refusal;
 use crate::config::layers::Layers;
 use crate::parse::address::{parse_authority, parse_service, parse_unix_service};
 use crate::transport::tls::ClientTls;
-use pico_core::agent::{HostHeader, Listener, Service};
+use pico_core::agent::{ListenerOptions, Service, TcpOptions};
 use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
 
 impl Agent {
     /// Replaces all listeners with a TCP listener.
     #[doc(hidden)]
-    pub fn set_only_tcp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
+    pub fn set_only_tcp_listener(&mut self, listener: ListenerOptions) -> Result<(), Refusal> {
         if !matches!(self.defaults.protocol, HttpVersion::Auto | HttpVersion::Tcp) {
             return Err(Refusal("service.protocol: pico agent tcp supports only tcp".into()));
         }
@@ -27,7 +27,7 @@ impl Agent {
 
     /// Replaces all listeners with a UDP listener.
     #[doc(hidden)]
-    pub fn set_only_udp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
+    pub fn set_only_udp_listener(&mut self, listener: ListenerOptions) -> Result<(), Refusal> {
         if !matches!(self.defaults.protocol, HttpVersion::Auto | HttpVersion::Udp) {
             return Err(Refusal("service.protocol: pico agent udp supports only udp".into()));
         }
@@ -39,11 +39,11 @@ impl Agent {
 
     fn set_only_raw_listener(
         &mut self,
-        listener: Listener,
+        listener: ListenerOptions,
         kind: ListenerKind,
     ) -> Result<(), Refusal> {
         self.clear_listeners();
-        self.add_raw_listener(listener, kind, self.defaults.clone())
+        self.add_raw_listener(listener, kind, &mut self.defaults.clone())
             .map_err(|why| Refusal(format!("service.{why}")))?;
         let mut unused = self.unused_key_errors(1);
         if self.defaults.tls != ClientTls::default() {
@@ -55,9 +55,9 @@ impl Agent {
     /// Adds a TCP or UDP listener. Fails if it has a restriction that raw data would bypass.
     pub(super) fn add_raw_listener(
         &mut self,
-        listener: Listener,
+        mut listener: ListenerOptions,
         kind: ListenerKind,
-        mut settings: ListenerSettings,
+        settings: &mut ListenerSettings,
     ) -> Result<(), String> {
         let access = &mut settings.access;
         let http_key = access.first_http_only_key();
@@ -71,7 +71,7 @@ impl Agent {
         } else if let Some(key) = http_key {
             return Err(format!("access.{key}: cannot be enforced on a TCP listener"));
         } else {
-            Target::Tcp(Address::new(&listener.endpoint, &listener.service))
+            Target::Tcp
         };
         if access.public && access.private {
             return Err(
@@ -81,8 +81,8 @@ impl Agent {
         } else if access.public {
             self.warnings.push(format!("{}: {PUBLIC_ONLY_HTTP}", listener.endpoint));
         }
-        let rule = self.compile_rule(access, &listener.endpoint, None)?;
-        self.add_listener(listener, target, settings, rule).map_err(|why| why.concat())
+        listener.rule = self.compile_rule(access, &listener.endpoint, None)?;
+        self.add_listener(listener, target, settings).map_err(|why| why.concat())
     }
 
     pub(crate) fn has_udp_listeners(&self) -> bool {
@@ -91,7 +91,7 @@ impl Agent {
 
     /// Returns an error for each agent-wide key that applies to none of the `total` listeners.
     pub(super) fn unused_key_errors(&self, total: usize) -> Vec<String> {
-        let tcp = self.tcp_listeners().len();
+        let tcp = self.raw_listeners().filter(|options| !options.udp).count();
         let udp = self.count_udp_listeners();
         let mut errors = Vec::new();
         if self.defaults.proxy_protocol.is_some() && tcp == 0 {
@@ -105,7 +105,12 @@ impl Agent {
     }
 
     fn count_udp_listeners(&self) -> usize {
-        self.listeners.iter().filter(|listener| matches!(listener.target, Target::Udp)).count()
+        self.raw_listeners().filter(|options| options.udp).count()
+    }
+
+    /// Iterates over the options of the TCP and UDP listeners.
+    fn raw_listeners(&self) -> impl Iterator<Item = TcpOptions> {
+        self.options.listeners.iter().filter_map(|listener| listener.tcp)
     }
 }
 
@@ -127,17 +132,17 @@ pub(super) fn given_http_keys(layers: &Layers) -> Vec<String> {
 }
 
 /// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
-pub fn parse_tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
+pub fn parse_tcp_listener(endpoint: &str, addr: &str) -> Result<ListenerOptions, Refusal> {
     let (endpoint, service) =
         super::parse_arguments(parse_tcp_endpoint(endpoint), parse_tcp_service(addr))?;
-    Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
+    Ok(ListenerOptions::new(endpoint, service))
 }
 
 /// Builds a UDP listener from the `ENDPOINT` and `SERVICE` arguments.
-pub fn parse_udp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
+pub fn parse_udp_listener(endpoint: &str, addr: &str) -> Result<ListenerOptions, Refusal> {
     let (endpoint, service) =
         super::parse_arguments(parse_tcp_endpoint(endpoint), parse_udp_service(addr))?;
-    Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
+    Ok(ListenerOptions::new(endpoint, service))
 }
 
 /// Parses the ID of a TCP endpoint.

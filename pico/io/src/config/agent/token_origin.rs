@@ -37,7 +37,7 @@ impl Agent {
     #[doc(hidden)]
     pub fn token_origin(&self) -> TokenOrigin {
         TokenOrigin {
-            initial: self.settings.token.clone(),
+            initial: self.token().map(String::from),
             file: self.token_file.clone(),
             login: self.saved_login.clone(),
         }

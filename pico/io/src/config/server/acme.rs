@@ -177,7 +177,8 @@ impl Server {
                  certificates and soon reach the CA's rate limits"
             ));
         }
-        let is_clustered = !self.node.seeds.is_empty() || !self.gossip.ip().to_canonical().is_loopback();
+        let is_clustered =
+            !self.node.seeds.is_empty() || !self.gossip.ip().to_canonical().is_loopback();
         if is_clustered && self.keyring.is_empty() && !errors.mentions("cluster.keys") {
             errors.add(format!(
                 "{key}: cluster.keys is missing; nodes share certificates and their private keys \

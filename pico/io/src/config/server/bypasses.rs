@@ -29,8 +29,7 @@ impl Server {
                 .filter(|_| !self.udp_ports.is_empty()),
             self.client_ca_bypass_warning("the ports in proxy.ports")
                 .filter(|_| self.node.public_ports.is_some()),
-            self.passthrough_bypass_warning()
-                .filter(|_| self.node.rules.uses_passthrough()),
+            self.passthrough_bypass_warning().filter(|_| self.node.rules.uses_passthrough()),
             self.agent_ca_bypass_warning(),
             self.gossip_bypass_warning(),
         ];

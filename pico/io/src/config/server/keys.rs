@@ -196,7 +196,9 @@ const PROXY_LIMITS: &[Key<Server>] = &[
         }),
     key("proxy.limit.headers", "NUMBER", "1000")
         .help("Maximum number of headers in a request or response")
-        .set(|s, text| parse_count(text, FIELDS_MAX).map(|found| s.limits_mut().head_fields = found)),
+        .set(|s, text| {
+            parse_count(text, FIELDS_MAX).map(|found| s.limits_mut().head_fields = found)
+        }),
     key("proxy.limit.streams", "NUMBER", "1024")
         .help(
             "Maximum number of concurrent requests per HTTP/2 connection, capped at \
@@ -300,14 +302,17 @@ const UPSTREAM: &[Key<Server>] = &[
             "Maximum time to wait for an agent or another node that has stopped reading. A \
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         )
-        .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().tunnel_write_timeout = found)),
+        .set(|s, text| {
+            parse_timeout(text).map(|found| s.limits_mut().tunnel_write_timeout = found)
+        }),
     key("upstream.limit.streams", "NUMBER", "16384")
         .help("Maximum number of concurrent requests and WebSockets per tunnel")
         .set(|s, text| parse_count(text, 1 << 20).map(|found| s.limits_mut().streams = found)),
     key("upstream.limit.stream-window", "SIZE", "16MiB")
         .help("Maximum flow-control window (bytes in flight) per request")
         .set(|s, text| {
-            parse_size_within(text, 1 << 16, 1 << 30).map(|found| s.limits_mut().window_bytes_max = found)
+            parse_size_within(text, 1 << 16, 1 << 30)
+                .map(|found| s.limits_mut().window_bytes_max = found)
         }),
     key("upstream.limit.tunnel-window", "SIZE", "256MiB")
         .help(

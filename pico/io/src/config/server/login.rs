@@ -110,8 +110,7 @@ impl Server {
              and one endpoint can set them for another; use https://"
                 .into()
         });
-        let unserved =
-            self.missing_provider_warning().filter(|_| self.node.rules.uses_login());
+        let unserved = self.missing_provider_warning().filter(|_| self.node.rules.uses_login());
         plain.into_iter().chain(unserved)
     }
 

@@ -93,7 +93,7 @@ pub(super) fn watch(
         mailboxes,
         profiles,
         folders,
-        links: agent.gates.clone(),
+        links: agent.links.clone(),
         exposed_ports,
     };
     Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
@@ -114,17 +114,17 @@ impl Reloader {
     /// Loads the configuration and applies it. Applies nothing if it is invalid.
     fn reload(&mut self) -> Result<(), String> {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
-        agent.gates.keep_links(&self.links);
+        agent.keep_links(&self.links);
         let mut fixed = keys_requiring_restart(&self.reload.settings, &settings);
         self.folders.reload(&mut agent, &self.mailboxes).map_err(|why| why.to_string())?;
         let entries = listener_entries(&agent, &mut self.profiles);
         // A token for another server must not be sent to this one.
-        if fixed.contains(&"connect.url") || agent.settings.token.is_none() {
+        if fixed.contains(&"connect.url") || agent.options.token.is_none() {
             if self.token.differs(&agent) {
                 let has_file = self.token.file.is_some() || agent.token_file.is_some();
                 fixed.push(if has_file { TOKEN_FILE_KEY } else { TOKEN_KEY });
             }
-            agent.settings.token.clone_from(&self.token.token);
+            agent.set_token(self.token.token.clone());
             agent.token_file.clone_from(&self.token.file);
             agent.saved_login.clone_from(&self.token.login);
         } else if self.token.differs(&agent) {
@@ -134,7 +134,7 @@ impl Reloader {
                 self.mailboxes.send_to_workers(Message::Token(BearerToken(token)));
             }
         }
-        self.links.clone_from(&agent.gates);
+        self.links.clone_from(&agent.links);
         self.users.track_only(&agent.users);
         let differences = self.table.reconcile(entries);
         let changes: Vec<_> =
@@ -170,7 +170,7 @@ impl Reloader {
 
 impl TokenSource {
     fn watch(agent: &Agent, mailboxes: &Mailboxes<Message>) -> io::Result<Self> {
-        let token = agent.settings.token.clone();
+        let token = agent.token().map(String::from);
         let file = agent.token_file.clone();
         let login = agent.saved_login.clone();
         Ok(Self { token, file, login, _watcher: token_file::watch(agent, mailboxes.clone())? })
@@ -178,7 +178,8 @@ impl TokenSource {
 
     /// Returns whether `agent` has another source. A token file's watcher follows its contents.
     fn differs(&self, agent: &Agent) -> bool {
-        agent.token_file != self.file || self.file.is_none() && agent.settings.token != self.token
+        agent.token_file != self.file
+            || self.file.is_none() && agent.token() != self.token.as_deref()
     }
 }
 
@@ -197,7 +198,7 @@ fn listener_entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
         }
         Entry { options, users_file }
     };
-    agent.options().listeners.into_iter().map(entry).collect()
+    agent.options.listeners.iter().cloned().map(entry).collect()
 }
 
 const fn change(difference: &Difference) -> (Change, &ListenerOptions) {
