@@ -8,55 +8,18 @@
 // This crate is a facade, which lists the stable items of the inner crates. The code is in
 // `pico/io` and `pico/cli`.
 
-mod compat;
-
-#[doc(hidden)]
-pub use compat::aliases::{Notes, Post, Wires, Wiring};
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub use compat::paths::bench;
-#[doc(hidden)]
-pub use compat::paths::{admin, auth, balancer, command, tls, wire};
 #[cfg(feature = "cli")]
 #[doc(inline)]
 pub use pico_cli::main;
 #[doc(inline)]
-pub use pico_io::{
-    driver::{Driver, DriverConfig, LogSink, mail::Mailboxes},
-    sys::{clock::Clock, platform::Platform},
-    transport::stream::TransportFactory,
-};
-
-/// The system clock.
-pub mod clock {
-    #[doc(inline)]
-    pub use pico_io::sys::clock::Clock;
-}
+pub use pico_io::{driver::LogSink, sys::platform::Platform};
 
 /// The configuration of a node or an agent.
 pub mod config {
     #[doc(inline)]
     pub use pico_io::admin::enable_admin_pages;
     #[doc(inline)]
-    pub use pico_io::config::{Agent, Format, Level, Levels, Logs, Part, Refusal, Server};
-}
-
-/// The event loop that connects a state machine to sockets, DNS lookups, messages and a timer.
-///
-/// One future per state machine owns all of its sockets. Each iteration passes all available input
-/// to the state machine, performs the resulting actions, and then writes each non-empty outbox to
-/// its socket once.
-pub mod driver {
-    #[doc(hidden)]
-    pub use crate::compat::aliases::{Notes, Wiring};
-    #[doc(inline)]
-    pub use pico_io::driver::{Driver, DriverConfig, LogSink};
-}
-
-/// Binding ports.
-pub mod listen {
-    #[doc(inline)]
-    pub use pico_io::sys::listen::{bind, bind_both, private_ip, reserve};
+    pub use pico_io::config::{Agent, Refusal, Server};
 }
 
 /// Logging to standard error. All output is escaped, so events may contain untrusted text.
@@ -86,8 +49,6 @@ pub mod run {
 
     /// Runs an agent's workers.
     pub mod agent {
-        #[doc(hidden)]
-        pub use crate::compat::aliases::Ended;
         #[doc(inline)]
         pub use pico_io::run::agent::{ExitReason, Plan};
     }
@@ -97,11 +58,4 @@ pub mod run {
         #[doc(inline)]
         pub use pico_io::run::server::Plan;
     }
-}
-
-/// Items for Pico's own tests. They are not part of the stable API and can change in any release.
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod internal {
-    pub use pico_cli::inspector;
 }

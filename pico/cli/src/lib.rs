@@ -8,6 +8,4 @@ pub mod inspector;
 
 mod commands;
 
-mod compat;
-
 pub use commands::{bench, main};

@@ -41,5 +41,3 @@ pub mod admin;
 pub mod run;
 
 pub mod embed;
-
-mod compat;

@@ -5,7 +5,6 @@ pub(crate) mod metrics;
 mod page;
 pub mod receipt;
 
-pub use crate::compat::admin::{render_released, write};
 pub use page::{BASE_STYLE, FORMAT_SCRIPT};
 
 use bytes::Bytes;

@@ -44,7 +44,7 @@ const MODULES: [&str; 24] = [
     include_str!("page/main.js"),
 ];
 
-/// The modules without their `import` statements. The released `Page` type has only one script.
+/// The modules without their `import` statements. The admin port serves them as one script.
 pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
     let mut script = format!("const RULE_KEYS = {};\n", rule_keys());
     let mut is_import = false;

@@ -23,10 +23,6 @@ pub use policy::{Refusal, has_audience, numeric_date, token_expiry};
 pub use revocations::{issue_time, token_id};
 pub(crate) use rules::check_key_url as check_url;
 pub use token::sign;
-pub use verifier::Timer;
-
-#[expect(deprecated, reason = "a released path")]
-pub use crate::compat::verifier::Verifier;
 
 use crate::driver::mail::Mailboxes;
 use crate::log;

@@ -15,7 +15,7 @@ use pico_core::node::Message;
 use std::fmt::{self, Debug};
 use std::mem;
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, RefUnwindSafe};
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::task::Waker;
 
@@ -27,8 +27,6 @@ use std::task::Waker;
 pub struct Mailboxes<L> {
     slots: Arc<Vec<Mailbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
-    /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
-    forward: Option<Arc<dyn Forward<L>>>,
     /// Receives the events of all state machines in a process.
     event_sink: Option<Arc<Callback<Event>>>,
     /// Receives the messages for each [`Recipient`] that has no mailbox.
@@ -42,14 +40,6 @@ impl<L> Debug for Callback<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Callback")
     }
-}
-
-/// A destination for messages that has a different message type.
-pub(crate) trait Forward<L>: Debug + Send + Sync + RefUnwindSafe {
-    /// Converts and delivers a message.
-    fn send(&self, to: Address, message: L);
-    /// Aborts all state machines.
-    fn abort(&self);
 }
 
 #[derive(Debug)]
@@ -77,16 +67,10 @@ impl<L> Mailboxes<L> {
         Self {
             slots: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
-            forward: None,
             event_sink: None,
             dispatch: None,
             in_process_dialers: Arc::default(),
         }
-    }
-
-    /// Creates a handle that passes all messages to `forward`.
-    pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
-        Self { slots: Arc::default(), forward: Some(Arc::new(forward)), ..Self::new(0) }
     }
 
     /// Makes every driver that uses the returned handle, or a clone of it, pass its host's
@@ -154,10 +138,7 @@ impl<L> Mailboxes<L> {
 
     /// Delivers one message to the mailbox at `to`.
     pub fn send(&self, to: Address, message: L) {
-        match &self.forward {
-            Some(forward) => forward.send(to, message),
-            None => self.deliver(mailbox_index(to), &mut vec![message]),
-        }
+        self.deliver(mailbox_index(to), &mut vec![message]);
     }
 
     /// Delivers a copy of the message to every worker.
@@ -184,7 +165,6 @@ impl<L> Mailboxes<L> {
     /// Aborts all state machines immediately. Their sockets close as if the process had been
     /// killed, and buffered output is discarded.
     pub fn abort(&self) {
-        self.forward.iter().for_each(|forward| forward.abort());
         for mailbox in self.slots.iter() {
             lock(&mailbox.state).aborted = true;
             mailbox.waker.wake_by_ref();
@@ -218,12 +198,9 @@ impl Mailboxes<Message> {
 
 impl<L> Clone for Mailboxes<L> {
     fn clone(&self) -> Self {
-        let balancer = self.balancer.clone();
-        let forward = self.forward.clone();
         Self {
             slots: Arc::clone(&self.slots),
-            balancer,
-            forward,
+            balancer: self.balancer.clone(),
             event_sink: self.event_sink.clone(),
             dispatch: self.dispatch.clone(),
             in_process_dialers: Arc::clone(&self.in_process_dialers),

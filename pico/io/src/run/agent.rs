@@ -54,8 +54,7 @@ impl Plan {
         let seed = process::random_seed()?;
         let mailboxes = Mailboxes::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::BoundPort::new).transpose()?;
-        let transports =
-            TransportFactory::plain().with_dial_profiles(agent.profiles.clone().into());
+        let transports = TransportFactory::plain().with_dial_profiles(agent.profiles.clone());
         Ok(Self {
             agent,
             clock,

@@ -54,7 +54,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let (sender, reports) = channel();
     let mut threads = Threads::default();
     let workers = usize::from(plan.workers);
-    let profiles: Arc<[_]> = plan.tls.iter().cloned().map(DialProfile::Tls).collect();
+    let profiles: Vec<_> = plan.tls.iter().cloned().map(DialProfile::Tls).collect();
     for worker in 0..plan.workers {
         let number = usize::from(worker);
         let connections =
@@ -62,7 +62,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let me = (u64::from(worker), u64::from(plan.workers));
         let share = Share { plan: Arc::clone(&plan), places: addresses.clone(), connections, me };
         let load = Load::new(share, sender.clone());
-        let transports = TransportFactory::plain().with_dial_profiles(Arc::clone(&profiles));
+        let transports = TransportFactory::plain().with_dial_profiles(profiles.clone());
         let me = Address::Worker(WorkerId(worker));
         let driver_config =
             DriverConfig { wires: transports, ..DriverConfig::plain(clock, &mailboxes, me) };

@@ -54,9 +54,7 @@ impl<L> Messages<L> {
 
     /// Delivers the buffered messages, and returns whether there were any.
     ///
-    /// The workers' mailboxes are filled before the token verifier's. With the released `Node` and
-    /// `Worker`, a worker must count the tunnels that a revocation affects before the verifier
-    /// handles the same revocation and causes them to close.
+    /// The workers' mailboxes are filled first, because requests wait for those messages.
     pub(super) fn deliver(&mut self) -> bool {
         if !mem::take(&mut self.has_outgoing) {
             return false;

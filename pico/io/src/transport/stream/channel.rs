@@ -116,10 +116,15 @@ pub(super) enum WriteShutdown {
 }
 
 impl Channel {
+    /// Creates the channel for a connection without prefaces.
+    pub fn new(origin: Origin, transport: Transport) -> Self {
+        Self::with_prefaces(origin, transport, VecDeque::new())
+    }
+
     /// Creates the channel of a UDP flow, to which no preface or encryption applies.
     #[doc(hidden)]
     pub fn for_udp_flow(port: Port, peer: SocketAddr) -> Self {
-        Self::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, VecDeque::new())
+        Self::new(Origin::Accepted(port, peer), Transport::Plain)
     }
 
     /// Creates the channel of a connection to the public port of `endpoint`.
@@ -474,7 +479,7 @@ impl Channel {
             (Event::Negotiated(certificate), _) => Input::Negotiated { conn, certificate },
             (Event::Truncated, _) => Input::Truncated { conn },
             (Event::Expiring, _) => Input::Expiring { conn },
-            (Event::Bytes(bytes) | Event::Plain(bytes), _) => Input::Received { conn, bytes },
+            (Event::Bytes(bytes), _) => Input::Received { conn, bytes },
             (Event::End, _) => Input::Eof { conn },
         }
     }

@@ -117,7 +117,7 @@ impl PendingHandshakes {
             let suppressed = throttle.admit(now, REPORT_INTERVAL)?;
             return Some(LogEvent::TlsFailed { port, peer, why, suppressed });
         }
-        let suppressed = self.record_noise_failure(now)?;
+        let suppressed = self.noise_throttle.admit(now, REPORT_INTERVAL)?;
         Some(LogEvent::Untrusted { peer: channel.peer(), why, suppressed })
     }
 
@@ -132,12 +132,6 @@ impl PendingHandshakes {
         let rejection = channel.preface_rejection(timed_out)?;
         let throttle = self.preface_throttles.entry(rejection).or_default();
         Some((rejection, throttle.admit(now, REPORT_INTERVAL)?))
-    }
-
-    /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the
-    /// number of failures suppressed since the last report.
-    pub(crate) fn record_noise_failure(&mut self, now: Instant) -> Option<u64> {
-        self.noise_throttle.admit(now, REPORT_INTERVAL)
     }
 }
 

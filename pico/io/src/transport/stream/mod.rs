@@ -100,10 +100,6 @@ pub enum Event {
     Negotiated(Option<Bytes>),
     /// Application data, at least one byte.
     Bytes(BytesMut),
-    /// The client does not use TLS, and the port allows that. Contains the bytes received so far,
-    /// which are application data. Emitted only by a session with [`Tls::or_plain`], and never by a
-    /// [`Channel`].
-    Plain(BytesMut),
     /// The peer closed its side of the stream cleanly.
     End,
     /// The TCP stream ended without TLS `close_notify`, so an attacker on the path may have
@@ -208,9 +204,8 @@ impl TransportFactory {
     /// Sets the profiles for outbound connections. [`host::Transport::Profile`] holds an index into
     /// this list.
     #[must_use]
-    #[expect(clippy::needless_pass_by_value, reason = "a released signature")]
-    pub fn with_dial_profiles(self, profiles: Arc<[DialProfile]>) -> Self {
-        Self { dial_profiles: Arc::new(RwLock::new(profiles.to_vec())), ..self }
+    pub fn with_dial_profiles(self, profiles: Vec<DialProfile>) -> Self {
+        Self { dial_profiles: Arc::new(RwLock::new(profiles)), ..self }
     }
 
     /// Adds a profile to this factory and its clones, and returns the transport that selects it.
@@ -253,7 +248,7 @@ impl TransportFactory {
 
     /// Creates the channel for an outbound connection.
     pub fn dial(&mut self, to: SocketAddr, transport: host::Transport) -> Channel {
-        Channel::with_prefaces(Origin::Dialled(to), self.dialled(transport), VecDeque::new())
+        Channel::new(Origin::Dialled(to), self.dialled(transport))
     }
 
     /// Creates the channel for a connection accepted on `port`.
@@ -280,12 +275,12 @@ impl TransportFactory {
         self.tls_ports.iter().filter_map(|tls| Some((tls.port(), tls.client_verifier()?)))
     }
 
-    pub(crate) fn accepts_plain(&self, port: Port) -> bool {
+    fn accepts_plain(&self, port: Port) -> bool {
         self.tls_ports.iter().any(|tls_port| tls_port.port() == port && tls_port.accepts_plain())
     }
 
     /// Creates the transport that connections to `port` use unless a preface selects another.
-    pub(crate) fn default_transport(&mut self, port: Port) -> Transport {
+    pub fn default_transport(&mut self, port: Port) -> Transport {
         if let Some(tls_port) = self.tls_ports.iter().find(|tls_port| tls_port.port() == port) {
             let tls = Tls::accept(tls_port.config()).expect("a loaded TLS config is valid");
             return Transport::Tls(Box::new(tls));

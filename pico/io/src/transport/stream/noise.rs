@@ -19,7 +19,7 @@ pub struct Noise {
     /// Received bytes that have not been processed yet: less than one read plus one record.
     input: InputBuffer,
     /// Handshake messages and encrypted records waiting for the socket.
-    pub(crate) outbox: Outbox,
+    outbox: Outbox,
 }
 
 enum Stage {

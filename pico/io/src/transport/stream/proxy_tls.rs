@@ -80,7 +80,7 @@ impl<S: Socket> Socket for TlsSocket<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         loop {
             match self.proxy.tls.poll() {
-                Ok(Some(Event::Bytes(bytes) | Event::Plain(bytes))) => return Ok(bytes),
+                Ok(Some(Event::Bytes(bytes))) => return Ok(bytes),
                 Ok(Some(Event::End | Event::Truncated)) => return Ok(BytesMut::new()),
                 // The handshake is done. Yield, so that the CONNECT request is sent before its
                 // response is read.

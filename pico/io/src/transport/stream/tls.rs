@@ -2,7 +2,7 @@
 //! connections.
 
 use super::input_buffer::InputBuffer;
-use super::{Event, PlainHttp, Session};
+use super::{Event, Session};
 use crate::log;
 use crate::transport::tls::Rejection;
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -23,12 +23,9 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The client or server side of a TLS session.
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Tls {
     side: Side,
     stage: Stage,
-    /// Set by [`Self::accepts_plain`], for a session that is used without a channel.
-    pub(crate) accepts_plain: bool,
     /// Whether to encrypt one record at a time, because the records wait in memory if the socket
     /// blocks.
     pub(super) saves_memory: bool,
@@ -115,7 +112,6 @@ impl Tls {
             },
             side,
             stage: Stage::New,
-            accepts_plain: false,
             has_received_close_notify: false,
             has_sent_close_notify: false,
             saves_memory: false,
@@ -135,10 +131,6 @@ impl Tls {
 
 impl Session for Tls {
     fn received(&mut self, bytes: BytesMut) {
-        let is_first = self.stage == Stage::New && self.input.bytes.is_empty();
-        if self.accepts_plain && is_first && PlainHttp::matches(&bytes) {
-            return self.events.push_back(Event::Plain(bytes));
-        }
         self.input.push(bytes);
     }
 

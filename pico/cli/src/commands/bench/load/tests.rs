@@ -11,7 +11,7 @@ fn at(millis: u64) -> Instant {
 }
 
 fn load(rate: Option<u64>) -> (Load, Receiver<Report>) {
-    let plan = Plan::with(rate);
+    let plan = plan(rate);
     let addresses = vec!["127.0.0.1:1".parse().unwrap()];
     let share = Share { plan: Arc::new(plan), places: addresses, connections: 1, me: (0, 1) };
     let (sender, reports) = channel();
@@ -149,4 +149,25 @@ fn timed_out_request_is_counted_as_unanswered() {
     load.tick(at(30_000));
     let total = total(&mut load, &reports);
     assert_eq!((total.errors[UNANSWERED], total.failures()), (1, 1));
+}
+
+/// Returns a plan that sends GET requests to one endpoint on one connection for one second.
+fn plan(rate: Option<u64>) -> Plan {
+    Plan {
+        host: "localhost".into(),
+        port: 8001,
+        tls: None,
+        target: "/".into(),
+        method: http::Method::GET,
+        fields: Vec::new(),
+        endpoints: vec!["shop".into()],
+        body: 0,
+        connections: 1,
+        streams: 0,
+        rate,
+        duration: Duration::from_secs(1),
+        timeout: Duration::from_secs(30),
+        workers: 1,
+        json: false,
+    }
 }
