@@ -304,7 +304,6 @@ fn millis(span: Duration) -> f64 {
 
 impl Revocation {
     /// Returns whether the revocation applies for ever, regardless of `until`.
-    #[doc(hidden)]
     pub const fn is_permanent(&self) -> bool {
         self.until.saturating_sub(self.at) >= pico_core::internal::revocations::PERMANENT_SECONDS
     }

@@ -53,8 +53,7 @@ pub enum Timer {
     /// Fetches all remote keys again.
     Refresh,
     /// The timeout for tokens that are waiting for a key fetch.
-    #[doc(alias = "timeout")]
-    Patience,
+    KeyWait,
     /// Checks whether the wall clock has jumped.
     Clock,
 }
@@ -137,7 +136,7 @@ impl Verifier {
             request.wait_slot = source.acquire_wait_slot();
             if request.wait_slot.is_some() {
                 self.waiting.push_back((until, request));
-                return self.io.timers.set(Timer::Patience, self.waiting[0].0);
+                return self.io.timers.set(Timer::KeyWait, self.waiting[0].0);
             }
         }
         self.send_result(request.check, found);
@@ -282,7 +281,7 @@ impl App for Verifier {
                 self.inner.tick(self.io.clock.now());
                 self.schedule_clock_check();
             }
-            Timer::Patience => {
+            Timer::KeyWait => {
                 let now = self.io.clock.now();
                 while let Some((until, request)) =
                     self.waiting.pop_front_if(|(until, _)| *until <= now)
@@ -290,7 +289,7 @@ impl App for Verifier {
                     self.verify(until, request);
                 }
                 if let Some((until, _)) = self.waiting.front() {
-                    self.io.timers.set(Timer::Patience, *until);
+                    self.io.timers.set(Timer::KeyWait, *until);
                 }
             }
         }

@@ -71,10 +71,8 @@ pub struct Agent {
     /// The number of worker threads among which the listeners are divided.
     pub workers: u16,
     /// The optional access log file and its format.
-    #[doc(hidden)]
     pub access_log: AccessLog,
     /// The file from which the token is read, if any.
-    #[doc(hidden)]
     pub token_file: Option<PathBuf>,
     /// TLS and proxy settings for outbound connections. Each `Transport::Profile` is an index into
     /// this list.
@@ -85,7 +83,6 @@ pub struct Agent {
     supplied_tls: SuppliedTls,
     proxy_url: ProxyUrl,
     /// Whether the agent connects to the server directly or through an HTTP proxy.
-    #[doc(hidden)]
     pub proxy: ProxyChoice,
     /// The values of the `service` keys that a listener can override.
     defaults: ListenerSettings,
@@ -94,10 +91,8 @@ pub struct Agent {
     /// The address of the admin port, if the agent has one.
     pub(crate) admin: Option<AdminAddress>,
     /// The settings of the request inspector, which only the command line runs.
-    #[doc(hidden)]
     pub inspector: InspectorSettings,
     /// The secrets of the listeners' private links.
-    #[doc(hidden)]
     pub links: PrivateLinks,
     /// Whether an access restriction is empty or misspelled.
     has_ignored_guard: bool,
@@ -117,7 +112,6 @@ pub struct Agent {
     /// mistakes.
     warnings: Vec<String>,
     /// The user's profile, if it supplies the server.
-    #[doc(hidden)]
     pub login: Option<ProfileInUse>,
     /// That profile, if it also supplies the token.
     pub(crate) saved_login: Option<SavedLogin>,
@@ -151,7 +145,6 @@ impl Agent {
     /// increasing precedence. Also returns the effective value of each key.
     ///
     /// If `runnable` is set, the file must define at least one listener.
-    #[doc(hidden)]
     pub fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let mut agent = Self::default();
         let mut errors = ConfigErrors::default();
@@ -207,7 +200,6 @@ impl Agent {
     }
 
     /// Replaces all listeners with `listener`. `tls` is true if its service uses TLS.
-    #[doc(hidden)]
     pub fn set_only_listener(
         &mut self,
         listener: ListenerOptions,
@@ -257,7 +249,6 @@ impl Agent {
     }
 
     /// Returns the warnings that the agent logs at startup and that `pico config` prints.
-    #[doc(hidden)]
     pub fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
         let listeners = &self.options.listeners;
@@ -280,13 +271,11 @@ impl Agent {
 
     /// Returns the file of CAs that are trusted for the server in addition to the system's root
     /// CAs.
-    #[doc(hidden)]
     pub fn root_cas(&self) -> Option<&Path> {
         self.tls.root_cas.as_deref()
     }
 
     /// Returns the URL of the tenants' API with its TLS and proxy settings, if a profile or an invite names it.
-    #[doc(hidden)]
     pub fn tenant_api(&self) -> Option<(String, ClientTls, ProxyUrl)> {
         Some((self.tenant_api.clone()?, self.tls.clone(), self.proxy_url.clone()))
     }

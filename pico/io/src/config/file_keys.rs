@@ -19,7 +19,6 @@ pub struct FileKeys {
 impl<S: Default> Keys<S> {
     /// Reads a file, and validates the values of the keys that are wanted. The other values are not
     /// parsed, so no address is resolved, no file is opened, and their variables can be unset.
-    #[doc(hidden)]
     pub fn read_file(&self, path: &Path, is_wanted: fn(&str) -> bool) -> Result<FileKeys, Refusal> {
         let document = yaml::read(path).map_err(Refusal)?;
         let mut file = FileKeys::default();

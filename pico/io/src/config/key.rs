@@ -221,7 +221,6 @@ impl<S> Keys<S> {
     }
 
     /// Returns whether a key restricts access.
-    #[doc(hidden)]
     pub fn is_security_setting(&self, name: &str) -> bool {
         self.find(name).is_some_and(Key::is_security_setting)
     }

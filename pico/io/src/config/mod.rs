@@ -15,7 +15,6 @@ mod file_keys;
 mod flags;
 mod forward;
 mod ignored;
-#[doc(hidden)]
 pub mod in_memory;
 mod key;
 #[cfg(feature = "cli")]
@@ -72,7 +71,6 @@ pub use agent::KEYS as AGENT_KEYS;
 pub use cluster::KEYS as CLUSTER_KEYS;
 pub use server::KEYS as SERVER_KEYS;
 pub use tls::CLIENT_TLS_KEYS;
-#[doc(hidden)]
 pub use users::parse_user_line;
 
 use crate::parse::{invite, yaml};

@@ -86,9 +86,8 @@ pub struct Server {
     tls: Tls,
     raw_acme: acme::RawSettings,
     /// The settings for automatic certificates, if they are enabled.
-    #[doc(hidden)]
     pub acme: Option<Acme>,
-    #[doc(hidden)]
+    /// The ports that require a PROXY protocol header.
     pub proxy_protocol: ProxyProtocol,
     pub(crate) fixed_ports: Vec<FixedPort>,
     /// The ports of UDP endpoints.
@@ -96,7 +95,6 @@ pub struct Server {
     /// Warnings about values that were accepted but are probably mistakes.
     value_warnings: Vec<String>,
     /// Those of the warnings that are errors at security level 2.
-    #[doc(hidden)]
     pub ignored_guards: Vec<String>,
     /// The security level, unless the configuration leaves it to the default.
     pub(crate) stated_security_level: Option<SecurityLevel>,
@@ -106,7 +104,6 @@ pub struct Server {
     raw_login: login::RawSettings,
     pub(crate) login_digests: login_digests::LoginDigests,
     /// The provider for browser login.
-    #[doc(hidden)]
     pub login: Option<Arc<Provider>>,
     /// Where the private CA for invites is, if there is one.
     pub(crate) ca_file: Option<PathBuf>,
@@ -149,7 +146,6 @@ impl Server {
     /// in increasing precedence. Also returns the effective value of each key.
     ///
     /// If `reject_expired` is set, expired certificates are errors. Otherwise the node serves them.
-    #[doc(hidden)]
     pub fn load(sources: Sources, reject_expired: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let mut server = Self::default();
         let mut errors = ConfigErrors::default();
@@ -179,7 +175,6 @@ impl Server {
 
     /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
     /// descriptors for agents and operators.
-    #[doc(hidden)]
     pub fn fit_to_descriptor_limit(&mut self, descriptors: u64) {
         let has_dns = self.acme.as_ref().is_some_and(|acme| acme.dns_address.is_some());
         let dns = u64::try_from(DNS_CONNECTIONS_MAX).ok().filter(|_| has_dns).unwrap_or(0);

@@ -142,7 +142,6 @@ impl<L> Mailboxes<L> {
     }
 
     /// Delivers a copy of the message to every worker.
-    #[doc(hidden)]
     pub fn send_to_workers(&self, message: L)
     where
         L: Clone,

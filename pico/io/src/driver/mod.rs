@@ -54,7 +54,7 @@ pub struct DriverConfig<L> {
     /// The clock shared by all state machines of the process.
     pub clock: Clock,
     /// The mailboxes of all state machines of the process.
-    pub post: Mailboxes<L>,
+    pub mailboxes: Mailboxes<L>,
     /// The address of this state machine's own mailbox.
     pub me: Address,
     /// Bound, non-blocking listening sockets, each with the port that it serves.
@@ -62,9 +62,9 @@ pub struct DriverConfig<L> {
     /// A bound, non-blocking UDP socket, if the state machine uses datagrams.
     pub datagrams: Option<UdpSocket>,
     /// The factory for the transports (plain, TLS or Noise) of this driver's connections.
-    pub wires: TransportFactory,
+    pub transports: TransportFactory,
     /// The callback that receives the state machine's events.
-    pub notes: LogSink,
+    pub log_sink: LogSink,
 }
 
 /// An event handler: the callback that receives a state machine's events, for example to log them.
@@ -72,20 +72,11 @@ pub type LogSink = Arc<dyn Fn(LogEvent) + Send + Sync>;
 
 impl<L> DriverConfig<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
-    #[doc(hidden)]
     pub fn plain(clock: Clock, mailboxes: &Mailboxes<L>, me: Address) -> Self {
         let mailboxes = mailboxes.clone();
         let log_sink = Arc::new(|_| ());
         let transports = TransportFactory::plain();
-        Self {
-            clock,
-            post: mailboxes,
-            me,
-            ports: Vec::new(),
-            datagrams: None,
-            wires: transports,
-            notes: log_sink,
-        }
+        Self { clock, mailboxes, me, ports: Vec::new(), datagrams: None, transports, log_sink }
     }
 }
 
@@ -110,15 +101,8 @@ impl<P: Platform, H: Host> Driver<P, H> {
     /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
     /// will poll the driver.
     pub fn new(host: H, driver_config: DriverConfig<H::Letter>) -> io::Result<Self> {
-        let DriverConfig {
-            clock,
-            post: mailboxes,
-            me,
-            ports,
-            datagrams,
-            wires: transports,
-            notes: log_sink,
-        } = driver_config;
+        let DriverConfig { clock, mailboxes, me, ports, datagrams, transports, log_sink } =
+            driver_config;
         let ready = match mailboxes.mailbox(me) {
             Some(mailbox) => Arc::clone(&mailbox.ready),
             None => {
@@ -147,7 +131,6 @@ impl<P: Platform, H: Host> Driver<P, H> {
     }
 
     /// Returns the state machine between turns, to take output that the driver does not handle.
-    #[doc(hidden)]
     pub fn host_mut(&mut self) -> &mut H {
         &mut self.host
     }

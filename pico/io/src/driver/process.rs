@@ -119,7 +119,7 @@ impl<L: Send + 'static> MachineThread<L> {
         let mut threads = Threads::default();
         let driver_config = DriverConfig {
             ports,
-            wires: transports,
+            transports,
             ..DriverConfig::plain(clock, &mailboxes, STANDALONE_ADDRESS)
         };
         threads.spawn::<P, _>(name, driver_config, move || make(clock.now()), |_| ())?;

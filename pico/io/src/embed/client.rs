@@ -167,7 +167,6 @@ impl Client {
     }
 
     /// Makes the last drop of the client wait for the output of `stream`.
-    #[doc(hidden)]
     pub fn track_output(&self, stream: &Stream) {
         lock(&self.0.linger).track(stream);
     }

@@ -66,11 +66,7 @@ pub fn forwarder<P: Platform>(
     let me = Address::Worker(WorkerId(me));
     Driver::new(
         machine,
-        DriverConfig {
-            ports,
-            wires: transports,
-            ..DriverConfig::plain(Clock::start(), mailboxes, me)
-        },
+        DriverConfig { ports, transports, ..DriverConfig::plain(Clock::start(), mailboxes, me) },
     )
 }
 
@@ -90,7 +86,6 @@ pub async fn run<P: Platform>(
 }
 
 /// Like [`run`], but passes on all reports before the last.
-#[doc(hidden)]
 pub async fn run_reporting<P: Platform>(
     mut driver: Driver<P, Forwarder>,
     stream: DriverEnd,

@@ -83,7 +83,6 @@ impl Levels {
     }
 
     /// Turns off logging for the given components.
-    #[doc(hidden)]
     pub fn silence(&mut self, parts: &[Part]) {
         for part in parts {
             if let Some(level) = self.by_component.get_mut(*part as usize) {
@@ -127,11 +126,9 @@ impl From<Level> for Levels {
 
 impl Level {
     /// All log levels.
-    #[doc(hidden)]
     pub const ALL: [Self; 5] = [Self::Off, Self::Error, Self::Warn, Self::Info, Self::Debug];
 
     /// Returns the level's name in the configuration.
-    #[doc(hidden)]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",

@@ -76,7 +76,6 @@ impl Plan {
     }
 
     /// Makes the agent apply the changes of its configuration file.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_reload(self, reload: ReloadOptions) -> Self {
         Self { reload: Some(reload), ..self }
@@ -89,13 +88,11 @@ impl Plan {
     }
 
     /// Returns the workers' clock.
-    #[doc(hidden)]
     pub const fn clock(&self) -> Clock {
         self.clock
     }
 
     /// Returns the workers' mailboxes.
-    #[doc(hidden)]
     pub fn mailboxes(&self) -> Mailboxes<Message> {
         self.mailboxes.clone()
     }
@@ -110,7 +107,6 @@ impl Plan {
     }
 
     /// Like [`Self::run`], but also invokes a callback once the signal handlers are installed.
-    #[doc(hidden)]
     pub fn run_with_hook<P: Platform>(
         mut self,
         signals: bool,
@@ -255,8 +251,8 @@ impl Plan {
             Ok((
                 machine,
                 DriverConfig {
-                    wires: transports,
-                    notes: log_sink,
+                    transports,
+                    log_sink,
                     ..DriverConfig::plain(self.clock, &mailboxes, me)
                 },
             ))

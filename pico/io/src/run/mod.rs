@@ -22,7 +22,6 @@ mod watched_file;
 
 pub use watched_file::observe_reloads;
 
-#[doc(hidden)]
 pub use token_file::LoginWatch;
 
 use crate::config::Refusal;

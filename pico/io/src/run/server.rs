@@ -189,7 +189,6 @@ impl Plan {
     }
 
     /// Logs the address of each port, and the warnings about the configuration.
-    #[doc(hidden)]
     pub fn log_ports(&self) -> io::Result<()> {
         for (port, bound) in self.ports() {
             let tls = self.server.tls_ports.iter().any(|secure| secure.name() == port);
@@ -221,7 +220,6 @@ impl Plan {
     }
 
     /// Makes the node report the changes of its configuration file.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_config_monitor(self, config_monitor: Option<ConfigMonitor>) -> Self {
         Self { config_monitor, ..self }
@@ -229,7 +227,6 @@ impl Plan {
 
     /// Makes a single server without a stored history hold requests briefly after its start,
     /// because it cannot know whether a previous process had agents.
-    #[doc(hidden)]
     #[must_use]
     pub fn expecting_agents(mut self) -> Self {
         self.server.node.startup_hold = STARTUP_HOLD;
@@ -364,7 +361,6 @@ impl Plan {
     }
 
     /// Returns the configuration of the node's state machines, without its storage and invites.
-    #[doc(hidden)]
     pub fn node_config(&self) -> NodeConfig {
         let mut config = self.server.node.clone();
         config.gossip = Some(self.gossip_settings.clone());
@@ -460,8 +456,8 @@ impl Plan {
         let log_sink = Arc::clone(&self.log_sink);
         Ok(DriverConfig {
             ports,
-            wires: transports,
-            notes: log_sink,
+            transports,
+            log_sink,
             ..DriverConfig::plain(self.clock, mailboxes, me)
         })
     }

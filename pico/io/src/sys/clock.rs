@@ -37,7 +37,6 @@ impl Clock {
     }
 
     /// Returns the wall-clock time in Unix seconds.
-    #[doc(hidden)]
     pub fn unix_now() -> u64 {
         Self::milliseconds_since_1970() / 1_000
     }
@@ -78,7 +77,6 @@ impl Clock {
 
     /// Formats a Unix timestamp in seconds as a local date and time. Returns `None` if the
     /// timestamp is out of range.
-    #[doc(hidden)]
     pub fn local(seconds: u64) -> Option<String> {
         let at = jiff::Timestamp::from_second(i64::try_from(seconds).ok()?).ok()?;
         Some(at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string())

@@ -110,9 +110,8 @@ enum Stage {
 }
 
 /// A request in flight.
-#[doc(alias = "request")]
 #[derive(Debug)]
-pub struct Asked {
+pub struct PendingRequest {
     scheduled_at: Instant,
     sent_at: Instant,
     status: u16,
@@ -310,7 +309,8 @@ impl Load {
                 *self.blocked_requests.entry(id).or_default() += 1;
                 continue;
             };
-            let asked = Asked { scheduled_at, sent_at: now, status: 0, error_body: Vec::new() };
+            let asked =
+                PendingRequest { scheduled_at, sent_at: now, status: 0, error_body: Vec::new() };
             conn.insert(stream, asked);
             let plan = Arc::clone(&self.share.plan);
             let (me, all) = self.share.me;
@@ -333,7 +333,7 @@ impl Load {
     }
 
     /// Returns the request in flight on a stream.
-    fn request_in_flight(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
+    fn request_in_flight(&mut self, id: ConnId, stream: StreamId) -> Option<&mut PendingRequest> {
         self.io.conns.get_mut(id)?.get_mut(&stream)
     }
 
@@ -415,7 +415,7 @@ impl Load {
 
 impl App for Load {
     type Machine = Client;
-    type Own = BTreeMap<StreamId, Asked>;
+    type Own = BTreeMap<StreamId, PendingRequest>;
     type Key = ();
     type Letter = Control;
 

@@ -65,7 +65,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let transports = TransportFactory::plain().with_dial_profiles(profiles.clone());
         let me = Address::Worker(WorkerId(worker));
         let driver_config =
-            DriverConfig { wires: transports, ..DriverConfig::plain(clock, &mailboxes, me) };
+            DriverConfig { transports, ..DriverConfig::plain(clock, &mailboxes, me) };
         threads.spawn::<P, _>(
             &format!("pico-bench-{worker}"),
             driver_config,

@@ -33,7 +33,6 @@ pub(crate) struct ServiceAccess {
 
 impl Agent {
     /// Replaces the values of an `access` key for the listener that is set next.
-    #[doc(hidden)]
     pub fn set_access<'a>(
         &mut self,
         key: &str,
@@ -113,7 +112,6 @@ impl Agent {
 
     /// Requires HTTP Basic authentication for the listener that is set next, and accepts
     /// `credentials`, as `user:password`. The error never quotes them.
-    #[doc(hidden)]
     pub fn add_user(&mut self, credentials: &str) -> Result<(), String> {
         if self.defaults.access.users_file.is_some() {
             return Err("conflicts with service.access.users-file; set only one of them".into());

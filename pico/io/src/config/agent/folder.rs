@@ -116,7 +116,6 @@ impl ServedFolder {
 
 impl Agent {
     /// Replaces all listeners with one that serves `folder`. `listener` has a placeholder service.
-    #[doc(hidden)]
     pub fn set_only_folder(
         &mut self,
         listener: ListenerOptions,
@@ -127,7 +126,6 @@ impl Agent {
     }
 
     /// Makes the only listener serve its folder as a single-page app.
-    #[doc(hidden)]
     pub fn set_spa(&mut self) -> Result<(), Refusal> {
         let why = "--spa requires a folder as SERVICE; for a route, write --route /app=./dist,spa";
         let is_first_listener =

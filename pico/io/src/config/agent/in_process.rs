@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 impl Agent {
     /// Builds a listener with a placeholder service, for `serve_in_process`.
-    #[doc(hidden)]
     pub fn in_process_listener(endpoint: &str) -> Result<ListenerOptions, Refusal> {
         Ok(parse_listener(endpoint, "localhost:80")?.0)
     }

@@ -49,14 +49,12 @@ impl PortRequest {
 
 impl Agent {
     /// Returns the ports that the listeners request.
-    #[doc(hidden)]
     pub fn public_ports(&self) -> &[PublicPort] {
         &self.public_ports
     }
 
     /// Requests a port for the only listener, if it serves TCP or UDP. The error follows the name
     /// of the flag.
-    #[doc(hidden)]
     pub fn request_public_port(&mut self, number: Option<u16>) -> Result<(), String> {
         let listener = self.options.listeners.last();
         let Some((endpoint, tcp)) =

@@ -20,7 +20,6 @@ pub(super) fn is_route_key(name: &str) -> bool {
 
 impl Agent {
     /// Adds a route, as `PATH=SERVICE` with options, to the listener that is set next.
-    #[doc(hidden)]
     pub fn add_route_flag(&mut self, text: &str) -> Result<(), Refusal> {
         let mut draft = self.new_route(&self.defaults);
         draft.apply_flag(text).map_err(|why| flag_error(&why))?;

@@ -14,7 +14,6 @@ use pico_core::routing::EndpointId;
 
 impl Agent {
     /// Replaces all listeners with a TCP listener.
-    #[doc(hidden)]
     pub fn set_only_tcp_listener(&mut self, listener: ListenerOptions) -> Result<(), Refusal> {
         if !matches!(self.defaults.protocol, HttpVersion::Auto | HttpVersion::Tcp) {
             return Err(Refusal("service.protocol: pico agent tcp supports only tcp".into()));
@@ -26,7 +25,6 @@ impl Agent {
     }
 
     /// Replaces all listeners with a UDP listener.
-    #[doc(hidden)]
     pub fn set_only_udp_listener(&mut self, listener: ListenerOptions) -> Result<(), Refusal> {
         if !matches!(self.defaults.protocol, HttpVersion::Auto | HttpVersion::Udp) {
             return Err(Refusal("service.protocol: pico agent udp supports only udp".into()));

@@ -34,7 +34,6 @@ pub(crate) enum Renewal {
 
 impl Agent {
     /// Returns the origin of the agent's token.
-    #[doc(hidden)]
     pub fn token_origin(&self) -> TokenOrigin {
         TokenOrigin {
             initial: self.token().map(String::from),

@@ -124,7 +124,6 @@ impl Server {
     }
 
     /// Returns the URL to register at the provider, if there is a provider.
-    #[doc(hidden)]
     pub fn login_callback(&self) -> Option<String> {
         self.login.as_ref().and(self.public_url()).as_ref().map(login::callback_url)
     }

@@ -20,7 +20,6 @@ impl Server {
     }
 
     /// Returns the trusted HTTP proxies, including those of the file.
-    #[doc(hidden)]
     pub fn trusted_proxies(&self) -> impl Iterator<Item = &IpNet> {
         self.node.trusted_proxies.iter().chain(self.node.listed_proxies.networks())
     }

@@ -40,7 +40,6 @@ pub trait Socket {
 
 /// The reason why a socket operation made no progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "WouldBlock")]
 pub enum Stop {
     /// The operation would block. The socket wakes its driver when it is ready.
     Pending,
@@ -52,7 +51,6 @@ pub enum Stop {
 
 /// The direction of a connection (outbound or inbound) and the peer's address.
 #[derive(Clone, Copy, Debug)]
-#[doc(alias = "Direction")]
 pub enum Origin {
     /// An outbound connection that the state machine dialed.
     Dialled(SocketAddr),
@@ -122,13 +120,11 @@ impl Channel {
     }
 
     /// Creates the channel of a UDP flow, to which no preface or encryption applies.
-    #[doc(hidden)]
     pub fn for_udp_flow(port: Port, peer: SocketAddr) -> Self {
         Self::new(Origin::Accepted(port, peer), Transport::Plain)
     }
 
     /// Creates the channel of a connection to the public port of `endpoint`.
-    #[doc(hidden)]
     pub fn for_public_port(endpoint: EndpointId, peer: SocketAddr) -> Self {
         let preface: Arc<dyn Preface> = Arc::new(FixedEndpoint(endpoint));
         Self::with_prefaces(Origin::Accepted(Port::Proxy, peer), Transport::Plain, [preface].into())

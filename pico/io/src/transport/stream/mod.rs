@@ -68,7 +68,6 @@ pub trait Session {
 
     /// Encrypts data from `outbox`, up to the session's buffer limit, and returns the number of
     /// bytes consumed. Returns 0 while earlier output is still waiting for the socket.
-    #[doc(alias = "encrypt")]
     fn seal(&mut self, outbox: &Outbox) -> usize;
 
     /// Queues the record that marks the end of our stream. Repeated calls have no effect. The FIN
@@ -182,7 +181,6 @@ impl TransportFactory {
 
     /// Appends a preface to those of `port`. `connection_limit` is the driver's connection limit.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_preface(
         mut self,
         port: Port,
@@ -194,7 +192,6 @@ impl TransportFactory {
     }
 
     /// Makes the driver's listener at `index` use plain TCP after `prefaces`, whatever its port.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_listener(mut self, index: usize, prefaces: Vec<Arc<dyn Preface>>) -> Self {
         self.listener_prefaces.insert(index, prefaces.into());
@@ -262,7 +259,6 @@ impl TransportFactory {
     }
 
     /// Creates the channel for a connection accepted by the driver's listener at `index`.
-    #[doc(hidden)]
     pub fn accept_at(&mut self, index: usize, port: Port, peer: SocketAddr) -> Channel {
         let Some(prefaces) = self.listener_prefaces.get(&index) else {
             return self.accept(port, peer);

@@ -39,7 +39,7 @@ pub struct ClientTls {
 /// The TLS configuration and server name for connections to one host.
 #[derive(Clone)]
 pub struct Profile {
-    #[doc(hidden)]
+    /// The TLS configuration, which follows changes of its files.
     pub config: Arc<ReloadedConfig>,
     pub(crate) name: ServerName<'static>,
 }
@@ -53,7 +53,6 @@ impl Profile {
     }
 
     /// Loads the files that `tls` names, for connections to `host`.
-    #[doc(hidden)]
     pub fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<String>> {
         Self::open_with(tls, host, &SuppliedTls::default())
     }
