@@ -17,7 +17,6 @@ mod probe;
 mod problems;
 mod public_ports;
 mod requests;
-mod security_level;
 mod target;
 mod tunnel;
 mod web_server;
@@ -57,9 +56,8 @@ struct Problem {
 /// The name of a check, its function, and the checks after whose failure it would only fail too.
 type Check = (&'static str, fn(&mut Context) -> Result<Outcome, Problem>, &'static [&'static str]);
 
-const CHECKS: [Check; 13] = [
+const CHECKS: [Check; 12] = [
     ("Config", config::check, &[]),
-    ("Security", security_level::check, &["Config"]),
     ("DNS", dns::check, &[]),
     (WEB_SERVER, web_server::check, &["DNS"]),
     ("Ports", ports::check, &["Config", "DNS", WEB_SERVER]),
