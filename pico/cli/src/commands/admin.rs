@@ -230,8 +230,7 @@ impl Session {
                 let unknown = code == Reason::NotFound.codes().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
                 // Suggest a token only if one could help. A node without `admin.auth.*` keys
-                // returns the same error code but accepts no token. Detect that case by the key
-                // prefix alone, because the rest of the message differs between versions.
+                // returns the same error code but accepts no token, and its message names them.
                 let lacks =
                     code == Reason::Unauthenticated.codes().code && !error.contains("admin.auth.");
                 let hint = if lacks { self.credentials.unauthorized_hint() } else { String::new() };

@@ -105,9 +105,9 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
         return Err(Refusal(format!("expected {names}; see pico config show --help")));
     };
     if matches.get_flag(JSON_ARG) {
-        let all = settings.iter().map(|Setting { key, value, from }| {
-            json!({ "key": key, "value": json_value(value), "from": from })
-        });
+        let all = settings
+            .iter()
+            .map(|Setting { key, value, from }| json!({ "key": key, "value":value, "from": from }));
         return Ok(serde_json::Value::Array(all.collect()).to_string());
     }
     let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
@@ -115,19 +115,6 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
         table.add_row([key, value, from]);
     }
     Ok(table.render(None))
-}
-
-/// Returns a setting's value for `--json`, in which the descriptions of computed defaults keep the
-/// wording of release 0.1.1.
-fn json_value(value: &str) -> &str {
-    match value {
-        "(5s to connect, 10s for the handshake)" => "(5s to dial, 10s to shake hands)",
-        "(the https_proxy environment variable)" => "(what https_proxy says)",
-        "(the port of proxy.bind-addr)" => "(that of proxy.bind-addr)",
-        "(the bound address)" => "(as bound)",
-        "(pico- and a random suffix)" => "(pico- and 8 digits)",
-        other => other,
-    }
 }
 
 fn parse_kind(name: &str) -> Option<Kind> {
@@ -150,32 +137,3 @@ Examples:
       Print the value and source of each key that the server would use
   pico config reference
       List every key with its environment variable, default and description";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn json_keeps_the_released_descriptions_of_defaults() {
-        let mut values = Vec::new();
-        for kind in Kind::ALL {
-            let matches =
-                Command::new(SHOW_COMMAND).args(kind.arguments()).get_matches_from([SHOW_COMMAND]);
-            values.extend(
-                kind.load_settings(&matches, false)
-                    .unwrap()
-                    .into_iter()
-                    .map(|setting| setting.value),
-            );
-        }
-        for released in [
-            "(5s to dial, 10s to shake hands)",
-            "(what https_proxy says)",
-            "(that of proxy.bind-addr)",
-            "(as bound)",
-            "(pico- and 8 digits)",
-        ] {
-            assert!(values.iter().any(|value| json_value(value) == released), "{released}");
-        }
-    }
-}

@@ -224,15 +224,6 @@ impl<'a> Target<'a> {
 
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
     fn ineffective_warning(&self, extent: Option<&Propagation>) -> Option<&'static str> {
-        let has_jti = |claims: &Claims| claims.get("jti").is_some_and(|id| *id == *self.name);
-        let needs_upgrade = self.kind == "token"
-            && self.claims.as_ref().map_or(self.name.starts_with("sha256-"), |all| !has_jti(all));
-        if needs_upgrade && extent.is_none_or(|extent| extent.older_nodes > 0) {
-            return Some(
-                "nodes older than 0.1.2 can revoke a token only by a jti claim that is a string; \
-                 upgrade them, or revoke the token's subject or endpoint",
-            );
-        }
         let open = &extent?.open_ports;
         let is_open = |port: &&str| open.iter().any(|open| open == port);
         let is_affected = |port: &&str| match &self.claims {
@@ -286,10 +277,9 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
         wait_for_next_second();
     }
     let closed = match tunnels {
-        Some(0) => "no tunnels on this node".into(),
-        Some(1) => "1 tunnel on this node".into(),
-        Some(tunnels) => format!("{tunnels} tunnels on this node"),
-        None => "the connections that used the revoked tokens".into(),
+        0 => "no tunnels on this node".into(),
+        1 => "1 tunnel on this node".into(),
+        tunnels => format!("{tunnels} tunnels on this node"),
     };
     let until = Clock::utc(revocation.until.into()).unwrap_or_default();
     let expires = if revocation.is_permanent() {
@@ -302,7 +292,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
          Expires: {expires}.\n",
         describe(&revocation)
     ))?;
-    if tunnels == Some(0) && target.claims.is_none() && !target.is_tenant(session) {
+    if tunnels == 0 && target.claims.is_none() && !target.is_tenant(session) {
         warn(&target.unmatched_warning());
     }
     if u64::from(revocation.at) > Clock::unix_now() {

@@ -118,10 +118,10 @@ object! {
     /// One entry in the list of endpoints.
     EndpointRow from row: &EndpointEntry {
         endpoint: String = row.endpoint.id.to_string(),
-        protocol: Option<String> = Some(row.endpoint.protocol.name().into()),
+        protocol: String = row.endpoint.protocol.name().into(),
         upstreams: u64 = row.upstreams,
-        unavailable: Option<u64> = Some(row.avoided.unavailable),
-        ejected: Option<u64> = Some(row.avoided.ejected),
+        unavailable: u64 = row.avoided.unavailable,
+        ejected: u64 = row.avoided.ejected,
         nodes: Vec<String> = row.nodes.clone(),
         nodes_total: usize = row.nodes_total,
     }
@@ -132,12 +132,11 @@ object! {
     Endpoint from (node, report): (String, &EndpointDetail) {
         node: String = node,
         endpoint: String = report.summary.endpoint.id.to_string(),
-        protocol: Option<String> = Some(report.summary.endpoint.protocol.name().into()),
+        protocol: String = report.summary.endpoint.protocol.name().into(),
         upstreams: u64 = report.summary.upstreams,
         nodes_total: usize = report.summary.nodes_total,
         places: Vec<Target> = report.targets.iter().map(Target::from).collect(),
-        fixed_ports: Option<Vec<String>> =
-            Some(report.fixed_ports.iter().map(SocketAddr::to_string).collect()),
+        fixed_ports: Vec<String> = report.fixed_ports.iter().map(SocketAddr::to_string).collect(),
     }
 }
 
@@ -148,8 +147,8 @@ object! {
         state: String = health_name(row.health).into(),
         this: bool = row.is_local,
         upstreams: u64 = row.upstreams,
-        unavailable: Option<u64> = Some(row.avoided.unavailable),
-        ejected: Option<u64> = Some(row.avoided.ejected),
+        unavailable: u64 = row.avoided.unavailable,
+        ejected: u64 = row.avoided.ejected,
     }
 }
 
@@ -168,13 +167,13 @@ object! {
     /// One entry in the list of agent tunnels.
     Tunnel from row: &TunnelEntry {
         endpoint: String = row.endpoint.id.to_string(),
-        protocol: Option<String> = Some(row.endpoint.protocol.name().into()),
+        protocol: String = row.endpoint.protocol.name().into(),
         id: String = format!("{}-{}", row.id.0.0, row.id.1),
         worker: u16 = row.id.0.0,
         peer: String = row.peer.to_string(),
         subject: Option<String> = Some(row.subject.clone()).filter(|subject| !subject.is_empty()),
-        paused: Option<bool> = Some(row.paused),
-        state: Option<String> = Some(tunnel_state(row).into()),
+        paused: bool = row.paused,
+        state: String = tunnel_state(row).into(),
         shortcut: Option<String> = row.shortcut.map(|kind| kind.name().into()),
         agent: Agent = Agent::from(&row.agent),
         age_seconds: u64 = row.age.as_secs(),

@@ -14,8 +14,8 @@ pub struct RevocationReceipt {
     #[serde(flatten)]
     pub revocation: Revocation,
     /// The number of this node's tunnels that the revocation closes.
-    pub tunnels: Option<usize>,
-    /// Missing for a disconnect request, and in the responses of older nodes.
+    pub tunnels: usize,
+    /// Missing for a disconnect request.
     #[serde(flatten)]
     pub extent: Option<Propagation>,
 }
@@ -36,11 +36,10 @@ pub struct Propagation {
     pub(crate) stored: bool,
     /// The ports that require no token, where the change has no effect.
     pub open_ports: Vec<String>,
-    /// The number of nodes that predate issuers and removals.
-    pub older_nodes: usize,
+    /// Always 0. The field is part of the documented response.
+    older_nodes: usize,
     /// The limitations of the change, as sentences.
     pub warnings: Vec<String>,
-    #[serde(default)]
     warning_codes: Vec<String>,
 }
 
@@ -48,7 +47,7 @@ impl RevocationReceipt {
     pub(super) fn new(asked: &auth::Revocation, tunnels: usize, receipt: Option<&Receipt>) -> Self {
         let added = receipt.and_then(|receipt| receipt.added.as_ref());
         let extent = receipt.map(Propagation::new);
-        Self { revocation: added.unwrap_or(asked).into(), tunnels: Some(tunnels), extent }
+        Self { revocation: added.unwrap_or(asked).into(), tunnels, extent }
     }
 }
 
@@ -66,7 +65,7 @@ impl Propagation {
         let name = |port: &Port| if *port == Port::Proxy { "proxy" } else { "upstream" };
         let open_ports: Vec<String> =
             receipt.unauthenticated_ports.iter().map(name).map(Into::into).collect();
-        let Receipt { stored, older_nodes, .. } = *receipt;
+        let stored = receipt.stored;
         let mut warnings = receipt.warnings.clone();
         if let Some(added) = &receipt.added {
             warnings.add("not_durable", (!stored).then_some(NOT_STORED));
@@ -77,15 +76,6 @@ impl Propagation {
             });
             warnings.add("port_open", open);
             warnings.add("unknown_issuer", receipt.unknown_issuer.then_some(UNKNOWN_ISSUER));
-        }
-        if older_nodes > 0 {
-            let limitation = match &receipt.added {
-                None => "they enforce removed revocations until they are upgraded or restarted",
-                Some(added) if added.name.issuer().is_some() => "they apply this to all issuers",
-                Some(_) => "they miss tokens with a numeric sub or jti, or with a future iat",
-            };
-            let text = format!("{older_nodes} of the nodes are older than 0.1.2: {limitation}");
-            warnings.add("unsupported_node", [text]);
         }
         if receipt.revocations >= CAPACITY_WARNING_THRESHOLD {
             let text = format!(
@@ -98,7 +88,7 @@ impl Propagation {
         Self {
             stored,
             open_ports,
-            older_nodes,
+            older_nodes: 0,
             warnings: warnings.texts,
             warning_codes: warnings.codes,
         }

@@ -15,8 +15,7 @@ use serde_json::Value;
 pub const PORT_NAMES: [&str; 3] = ["upstream", "proxy", ADMIN];
 /// The name of the admin port, whose tokens do not list endpoints.
 pub const ADMIN: &str = "admin";
-/// What a read-only admin token has in its audience in place of [`ADMIN`]. Nodes that predate
-/// scopes would ignore a new claim, but they refuse another audience.
+/// What a read-only admin token has in its audience in place of [`ADMIN`].
 pub const ADMIN_READ: &str = "admin-read";
 
 /// Returns the audience (`aud`) that tokens for `port` must have.

@@ -101,7 +101,7 @@ pub fn describe_failure(failure: &Failure, server: &str) -> String {
             None => describe_refusal(*status, body, server),
         },
         Failure::Unsupported => {
-            format!("{server} does not support TCP endpoints; upgrade it to a newer version")
+            format!("{server} does not support TCP endpoints; {WRONG_PORT_HINT}")
         }
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
         Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
@@ -144,8 +144,6 @@ fn describe_interruption(failure: &Failure, server: &str) -> String {
         "a node is shutting down, or the connection is moving to another path".into()
     } else if matches!(failure, Failure::Reset(reason) if *reason != Reason::ConnectionLost) {
         "a node lost its connection to the agent".into()
-    } else if *failure == Failure::Unsupported {
-        format!("{server} does not support resumption; upgrade it to a newer version")
     } else if matches!(failure, Failure::Refused { status: 404, .. }) {
         GONE_MESSAGE.into()
     } else {

@@ -182,8 +182,7 @@ const NAME_IN_USE_MESSAGE: &str = "another machine serves this generated name; p
 const LOGIN_UNSUPPORTED_MESSAGE: &str = "the server offers no browser login, which --allow \
     (access.allow) needs; ask its operator to set login.issuer, or use --private";
 const TCP_UNSUPPORTED_MESSAGE: &str = "the server does not support TCP or UDP endpoints of this \
-    kind; upgrade it to a newer version (a private endpoint also needs a server that requires \
-    tokens from agents)";
+    kind; a private endpoint needs a server that requires tokens from agents";
 
 #[cfg(test)]
 mod tests {

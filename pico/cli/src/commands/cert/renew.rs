@@ -49,17 +49,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn request_renewal(session: &mut Session, name: &str) -> io::Result<RenewalReceipt> {
-    match session.post(&format!("/certificates/renew?name={}", percent_encode(name))) {
-        Ok(text) => serde_json::from_slice(text.as_bytes()).map_err(io::Error::other),
-        // An unknown path has the same error code as an unknown name.
-        Err(error)
-            if error.kind() == io::ErrorKind::NotFound
-                && !error.to_string().contains("certificate") =>
-        {
-            Err(io::Error::other("this command requires a node of version 0.1.3 or later"))
-        }
-        Err(error) => Err(error),
-    }
+    let text = session.post(&format!("/certificates/renew?name={}", percent_encode(name)))?;
+    serde_json::from_slice(text.as_bytes()).map_err(io::Error::other)
 }
 
 /// Polls the node that has accepted the request, because others may still report an earlier renewal.

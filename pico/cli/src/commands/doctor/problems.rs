@@ -15,7 +15,7 @@ type List = Envelope<api::problems::Problems>;
 /// endpoints, are notes: the server works despite them.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     // The Cluster check has reported an admin port that fails, and the tenant API is optional.
-    let Some(Ok(Some(mut list))) = cx.api().map(fetch_list) else {
+    let Some(Ok(mut list)) = cx.api().map(fetch_list) else {
         return Ok(Outcome::FeatureUnused);
     };
     list.fields.problems.retain(|problem| !is_reported(problem, &cx.failed_checks));
@@ -50,16 +50,14 @@ pub(super) fn missing_node(cx: &mut Context) -> Option<Problem> {
 }
 
 pub(super) fn find_missing_node(admin: &mut Session) -> Option<Problem> {
-    let list = fetch_list(admin).ok()??;
+    let list = fetch_list(admin).ok()?;
     let problem =
         list.fields.problems.iter().find(|problem| problem.class() == Class::MissingNode)?;
     Some(to_failure(&list, problem))
 }
 
-/// Requests the list. Returns `None` if the node is too old to have one.
-pub(super) fn fetch_list(api: &mut Session) -> io::Result<Option<List>> {
-    let json = fetch(api, None)?;
-    json.map(|json| serde_json::from_str(&json).map_err(io::Error::other)).transpose()
+fn fetch_list(api: &mut Session) -> io::Result<List> {
+    serde_json::from_str(&fetch(api, None)?).map_err(io::Error::other)
 }
 
 /// Converts an entry of the list to a failed check.

@@ -82,9 +82,7 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
     let mut total = RestoreCounts::default();
     for (done, page) in pages.iter().enumerate() {
         let response = send_unconditional(session, Method::POST, &target, page).map_err(|why| {
-            if tenant.is_some() && why.kind() == io::ErrorKind::NotFound {
-                return io::Error::other("--tenant requires a node of Pico 0.1.5 or later");
-            } else if tenant.is_some() && done == 0 {
+            if tenant.is_some() && done == 0 {
                 return why;
             }
             warnings(&json!(total)).for_each(warn);

@@ -99,7 +99,6 @@ fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(
         "endpoints": endpoints.map(|all| all.map(EndpointPattern::as_str).collect::<Value>()),
         "lifetime": matches.get_one::<Duration>("lifetime").map(Duration::as_secs),
     });
-    // Older nodes reject the field.
     if matches.get_flag("plain-names") {
         body["plain_names"] = true.into();
     }

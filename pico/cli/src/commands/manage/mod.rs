@@ -85,7 +85,7 @@ pub(super) fn adopt_flag() -> Arg {
     flag("adopt", "Give NAME and NAME-* to the tenant even if they are in use")
 }
 
-/// Adds [`adopt_flag`] to a request body, but only if it is set: older nodes reject the field.
+/// Adds [`adopt_flag`] to a request body, if it is set.
 pub(super) fn with_adopt(mut body: Value, matches: &ArgMatches) -> Value {
     if matches.get_flag("adopt") {
         body["adopt"] = true.into();

@@ -88,13 +88,7 @@ fn disconnect(session: &mut Session, number: u16, matches: &ArgMatches) -> Resul
 
 /// Sends `POST /ports`.
 pub(in crate::commands) fn create(session: &mut Session, body: &Value) -> io::Result<Value> {
-    send_unconditional(session, Method::POST, "/ports", body).map_err(|error| {
-        if error.kind() == io::ErrorKind::NotFound {
-            io::Error::other(NODE_TOO_OLD_MESSAGE)
-        } else {
-            error
-        }
-    })
+    send_unconditional(session, Method::POST, "/ports", body)
 }
 
 pub(in crate::commands) fn parse_port_number(text: &str) -> Result<u16, &'static str> {
@@ -120,8 +114,6 @@ impl Row for Port {
 }
 
 const NUMBER_ARG: &str = "number";
-const NODE_TOO_OLD_MESSAGE: &str =
-    "the node has no public ports; the operator must upgrade all nodes to 0.1.4 or later";
 
 const HELP: &str = "\
 A port is open on all nodes until it is deleted, and anybody can connect to it. The server needs

@@ -156,7 +156,6 @@ fn send(
     condition: Option<(&str, &str)>,
     body: &Value,
 ) -> io::Result<Value> {
-    let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
     let body = (!body.is_null()).then(|| body.to_string());
     let mut result = session.send(method.clone(), target, condition, body.clone());
     if let Err(error) = &result
@@ -166,12 +165,6 @@ fn send(
         let separator = if target.contains('?') { '&' } else { '?' };
         result = session.send(method, &format!("{target}{separator}confirm=true"), condition, body);
     }
-    // An unknown route and an unknown object have the same error code.
-    if result.as_ref().is_err_and(is_missing)
-        && session.get("/tenants?limit=1").as_ref().is_err_and(is_missing)
-    {
-        return Err(io::Error::other(UNSUPPORTED_MESSAGE));
-    }
     let json = serde_json::from_str(&result?).ok().filter(Value::is_object);
     json.ok_or_else(|| io::Error::other(UNEXPECTED_RESPONSE_MESSAGE))
 }
@@ -179,7 +172,5 @@ fn send(
 /// The number of items per request.
 const PAGE_ITEMS: usize = 100;
 
-const UNSUPPORTED_MESSAGE: &str =
-    "the node has no management API; upgrade it to Pico 0.1.3 or later";
 const UNEXPECTED_RESPONSE_MESSAGE: &str =
     "unexpected response; check that --url points to an admin port";

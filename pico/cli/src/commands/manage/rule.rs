@@ -2,9 +2,7 @@
 
 use super::access_changes::confirmation_flag;
 use super::output::{self, Row};
-use super::requests::{
-    get, get_if_exists, has_warning, parse, replace_if_match, warn, warn_if_unchanged,
-};
+use super::requests::{get, get_if_exists, parse, replace_if_match, warn, warn_if_unchanged};
 use super::{
     api_command, arg_value, command_group, flag_values, list_command, positional_arg,
     tenant_filter_flag,
@@ -101,7 +99,6 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let current = get_if_exists(session, &rule_api_path(name))?;
     // Editing the JSON keeps the restrictions that only a later version of Pico knows.
     let Rule(mut rule) = current.as_ref().map(parse).transpose()?.unwrap_or_default();
-    let had_users = rule.contains_key("users") || rule.contains_key("allow");
     let had_denylist = rule.contains_key("deny-networks");
     apply_flags(&mut rule, matches)?;
     if had_denylist && !key_names().any(|key| rule.get(key).is_some_and(|value| *value != false)) {
@@ -116,27 +113,12 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
         let why = format!("nothing changed, because {name} has no rule; see pico rule list");
         return Err(Refusal(why).into());
     }
-    // Warnings can exceed the size of a request, and older nodes reject their codes.
+    // Warnings can exceed the size of a request.
     rule.retain(|key, _| !key.starts_with("warning"));
     let body = Value::Object(rule);
     let saved = replace_if_match(session, &rule_api_path(name), body["etag"].as_str(), &body)?;
     output::print_object::<Rule>(matches, &saved)?;
     warn_if_unchanged(current.as_ref(), &saved);
-    // Older nodes report the result only at security level 2, or not at all.
-    if has_warning(&saved, "credentials_changed") || !saved["access_changes"].is_null() {
-        return Ok(());
-    }
-    if had_users && body["access"].is_null() && saved["inherit"] == true {
-        warn(&format!(
-            "{name} no longer has its own password or login, and is public unless a wider rule or \
-             the server requires credentials"
-        ));
-    } else if had_users && body["access"].is_null() {
-        warn(&format!(
-            "{name} no longer requires a password or a login, and is public unless the server \
-             requires tokens"
-        ));
-    }
     Ok(())
 }
 

@@ -72,8 +72,7 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     let exempt = if is_partial && !conditions.is_empty() { ", except on public paths" } else { "" };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
     let denied = if has(Restriction::Denylist) { "; some networks are denied" } else { "" };
-    let unknown = if access.complete { "" } else { OLDER_SERVER_MESSAGE };
-    format!("{clients}{exempt}{requests}{denied}{unknown}")
+    format!("{clients}{exempt}{requests}{denied}")
 }
 
 const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, --basic-auth or \
@@ -83,5 +82,3 @@ const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-p
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; this one admits ";
 const SHARED_ENDPOINT_MESSAGE: &str = "another agent also serves this name, and may accept other \
     clients or passwords; unless that is intended, stop it or choose another name";
-const OLDER_SERVER_MESSAGE: &str =
-    "; this older server does not report its own rules, or who else serves this name";

@@ -26,8 +26,8 @@ impl EndpointAccess {
         Self(rows)
     }
 
-    pub(super) fn get(&self, id: &str, protocol: Option<&str>) -> Option<&Row> {
-        self.0.get(&(id.into(), protocol?.into()))
+    pub(super) fn get(&self, id: &str, protocol: &str) -> Option<&Row> {
+        self.0.get(&(id.into(), protocol.into()))
     }
 }
 

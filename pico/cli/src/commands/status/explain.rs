@@ -37,7 +37,7 @@ pub(in crate::commands) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), 
     }
     let target = format!("/status/requests/{}", utf8_percent_encode(id, NON_ALPHANUMERIC));
     let session = &mut Session::open::<P>(matches)?;
-    let json = traffic::fetch_traffic(session, &target)?;
+    let json = session.get(&target)?;
     let found: Envelope<Requests> = view::parse_response(&json)?;
     let requests = found.fields.requests;
     // A host name or an endpoint ID has the same form as a request ID.

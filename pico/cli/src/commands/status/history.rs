@@ -150,10 +150,7 @@ impl Query {
     /// Requests the page that follows the first `rows` rows.
     fn fetch_page(&self, session: &mut Session, rows: usize, after: &str) -> io::Result<String> {
         let limit = (self.limit - rows).min(PAGE_ROWS_MAX);
-        session.get(&format!("{}limit={limit}{after}", self.request_target)).map_err(|error| {
-            let is_old = error.kind() == io::ErrorKind::NotFound;
-            if is_old { io::Error::other(NODE_TOO_OLD_MESSAGE) } else { error }
-        })
+        session.get(&format!("{}limit={limit}{after}", self.request_target))
     }
 
     /// Fetches all pages, and passes `describe` the last response with the items of all.
@@ -365,8 +362,6 @@ fn format_time(millis: u64) -> String {
 
 /// The maximum number of endpoints in one cell.
 const ENDPOINTS_PER_CELL_MAX: usize = 3;
-const NODE_TOO_OLD_MESSAGE: &str =
-    "this node has no history, because its version is too old; upgrade it";
 const UNVERIFIED_MESSAGE: &str =
     "* unverified: matched only by address or by the requested name, so it may be another agent";
 

@@ -13,16 +13,10 @@ use pico_io::log::units::format_seconds;
 use serde_json::{Map, Value};
 use std::io;
 
-/// Requests the list of problems. Returns `None` if the node is too old to have one.
-pub(in crate::commands) fn fetch(
-    session: &mut Session,
-    node: Option<&str>,
-) -> io::Result<Option<String>> {
+/// Requests the list of problems.
+pub(in crate::commands) fn fetch(session: &mut Session, node: Option<&str>) -> io::Result<String> {
     let query = node.map(|node| format!("?node={}", utf8_percent_encode(node, NON_ALPHANUMERIC)));
-    match session.get(&format!("/status/problems{}", query.unwrap_or_default())) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
+    session.get(&format!("/status/problems{}", query.unwrap_or_default()))
 }
 
 /// Returns the fields of both responses as one object, which is incomplete if either is.

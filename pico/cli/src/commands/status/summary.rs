@@ -61,12 +61,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-/// Returns the caller's name if the caller is a tenant. Older nodes have no tenants.
+/// Returns the caller's name if the caller is a tenant.
 fn fetch_tenant_name(session: &mut Session) -> io::Result<Option<String>> {
-    match session.get("/whoami") {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => Ok(view::parse_response::<Identity>(&result?)?.tenant),
-    }
+    Ok(view::parse_response::<Identity>(&session.get("/whoami")?)?.tenant)
 }
 
 fn describe_login(name: &str, profile: &Profile, limitation: &str) -> Result<(), Failure> {

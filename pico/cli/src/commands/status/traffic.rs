@@ -4,7 +4,7 @@ use super::units::{format_age, format_latency, format_percent, format_rate, form
 use super::{clients, endpoint_access, is_name_byte, missing, problems, view};
 use crate::commands::admin::Session;
 use crate::commands::option;
-use crate::commands::table::{Table, format_key_values, wrap_indented};
+use crate::commands::table::{Table, format_key_values};
 use pico_io::config::{Refusal, parse_count, parse_positive_duration};
 
 use clap::{Arg, ArgMatches, Command};
@@ -119,19 +119,16 @@ impl Query {
 
     /// Runs the query once and returns the text to print.
     pub(super) fn fetch(&self, session: &mut Session, width: TerminalWidth) -> io::Result<String> {
-        let json = fetch_traffic(session, &self.request_target)?;
-        let has_problems = self.view == View::Overview || self.view == View::Top && !self.json;
-        let list_json =
-            if has_problems { problems::fetch(session, self.node.as_deref())? } else { None };
-        if self.json {
-            return match list_json {
-                Some(more) => problems::merge_responses(&json, &more),
-                None => Ok(json),
-            };
-        }
+        let json = session.get(&self.request_target)?;
+        let node = self.node.as_deref();
         match self.view {
+            View::Overview if self.json => {
+                problems::merge_responses(&json, &problems::fetch(session, node)?)
+            }
+            _ if self.json => Ok(json),
             View::Overview | View::Top => {
-                format_overview(&json, list_json.as_deref(), self.view == View::Top, width)
+                let problems = problems::fetch(session, node)?;
+                format_overview(&json, &problems, self.view == View::Top, width)
             }
             View::List => render(&json, |found| format_endpoint_list(found, width)),
             View::Endpoint => {
@@ -145,7 +142,7 @@ impl Query {
         }
     }
 
-    /// Lists the latest clients of the endpoint, if it has any. An older node has no such list.
+    /// Lists the latest clients of the endpoint, if it has any.
     fn fetch_clients(&self, session: &mut Session, width: TerminalWidth) -> Option<String> {
         let json =
             session.get(&format!("/status/clients?limit=10&endpoint={}", self.endpoint.as_ref()?));
@@ -169,21 +166,7 @@ fn join_sections(mut sections: Vec<String>, missing: &[MissingNode]) -> String {
     sections.iter().map(|one| one.trim_end()).collect::<Vec<_>>().join("\n\n")
 }
 
-/// Requests a traffic route, which an older node does not have.
-pub(super) fn fetch_traffic(session: &mut Session, target: &str) -> io::Result<String> {
-    session.get(target).map_err(|error| {
-        // Only the error for an unknown endpoint comes from the route itself.
-        if error.kind() == io::ErrorKind::NotFound && !error.to_string().starts_with("endpoint ") {
-            let why = "the node does not record traffic; upgrade it, or check that --url points \
-                       to an admin port";
-            return io::Error::other(why);
-        }
-        error
-    })
-}
-
-/// Returns the problems of the endpoints whose ID contains `search`. There are none if the node
-/// does not record traffic.
+/// Returns the problems of the endpoints whose ID contains `search`, or none if the request fails.
 pub(super) fn fetch_problems(session: &mut Session, search: &str) -> EndpointProblems {
     let target =
         format!("/status/traffic/endpoints?state=attention&sort=state&limit=1000&search={search}");
@@ -207,28 +190,21 @@ fn parse_window(since: &str) -> Result<String, Refusal> {
 
 fn format_overview(
     traffic: &str,
-    problems: Option<&str>,
+    problems: &str,
     with_lists: bool,
     width: TerminalWidth,
 ) -> io::Result<String> {
     let Envelope::<Summary> { fields: mut found, mut missing, .. } = view::parse_response(traffic)?;
-    let mut sections = Vec::new();
-    if let Some(json) = problems {
-        let list: Envelope<api::problems::Problems> = view::parse_response(json)?;
-        // The traffic's own count omits endpoints without requests, and includes clean shutdowns.
-        found.states.insert("offline".into(), list.fields.lost_endpoints);
-        sections.push(problems::format_problems(&list, width));
-        if missing.is_empty() {
-            missing = list.missing;
-        }
-    } else {
-        sections.extend(
-            format_problem_endpoints(&found, width)
-                .into_iter()
-                .chain([NODE_TOO_OLD_MESSAGE.into()]),
-        );
+    let list: Envelope<api::problems::Problems> = view::parse_response(problems)?;
+    // The traffic's own count omits endpoints without requests, and includes clean shutdowns.
+    found.states.insert("offline".into(), list.fields.lost_endpoints);
+    let mut sections = vec![
+        format_key_values(&summary_entries(&found), width),
+        problems::format_problems(&list, width),
+    ];
+    if missing.is_empty() {
+        missing = list.missing;
     }
-    sections.insert(0, format_key_values(&summary_entries(&found), width));
     let lists =
         [("Busiest", &found.busiest), ("Slowest", &found.slowest), ("Most errors", &found.failing)];
     let lists = lists.into_iter().filter(|(_, rows)| with_lists && !rows.is_empty());
@@ -294,27 +270,6 @@ fn traffic_entries(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str,
     let sent = format_size(totals.bytes_out);
     lines.push(("bytes", format!("{received} from clients, {sent} to clients")));
     lines
-}
-
-/// Lists the endpoints whose traffic needs attention, for a node that has no list of problems.
-fn format_problem_endpoints(found: &Summary, width: TerminalWidth) -> Option<String> {
-    found.attention.first()?;
-    let mut section = "Needs attention:\n".to_owned();
-    for row in &found.attention {
-        let [diagnosis, remedy] =
-            [row.diagnosis.as_deref(), row.remedy.as_deref()].map(Option::unwrap_or_default);
-        let first = format!("  {} is {}: {diagnosis}", endpoint_label(row), row.state);
-        for line in [first, format!("    {remedy}")] {
-            let line = pico_io::log::escape(&line);
-            section += &(wrap_indented(&line, 4, width.unwrap_or(usize::MAX)) + "\n");
-        }
-    }
-    let states = ["offline", "failing", "unhealthy", "slow"];
-    let all: usize = states.iter().filter_map(|state| found.states.get(*state)).sum();
-    if let more @ 1.. = all.saturating_sub(found.attention.len()) {
-        let _ = write!(section, "  and {more} more; see pico status top --sort state");
-    }
-    Some(section)
 }
 
 fn format_table(rows: &[Row], width: TerminalWidth) -> String {
@@ -415,8 +370,6 @@ const fn is_all_4xx(traffic: &Traffic) -> bool {
     traffic.service_4xx > 0 && traffic.service_4xx >= traffic.totals.requests
 }
 
-const NODE_TOO_OLD_MESSAGE: &str =
-    "this node is too old to list all problems; see pico status endpoints --offline";
 const APPROXIMATE_MESSAGE: &str =
     "approximate result: so many endpoints are active that each node reported only its top ones";
 

@@ -73,12 +73,12 @@ pub(super) fn format_endpoints(
         for row in found.endpoints {
             let more = format_omitted_count(row.nodes_total.saturating_sub(row.nodes.len()));
             let nodes = row.nodes.join(", ") + &more;
-            let problem = endpoint_problem(problems, &row.endpoint, row.protocol.as_deref());
+            let problem = endpoint_problem(problems, &row.endpoint, &row.protocol);
             let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
-            let known = reach.get(&row.endpoint, row.protocol.as_deref());
+            let known = reach.get(&row.endpoint, &row.protocol);
             let url = known.and_then(|endpoint| endpoint.urls.first().cloned()).unwrap_or_default();
             let access = known.and_then(endpoint_access::describe_access).unwrap_or_default();
-            let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
+            let endpoint = with_protocol(row.endpoint, Some(&row.protocol));
             let endpoint =
                 endpoint + &problem + &format_avoided_upstreams(row.unavailable, row.ejected);
             table.add_row([endpoint, row.upstreams.to_string(), nodes, url, access]);
@@ -99,7 +99,7 @@ pub(super) fn format_endpoint(
     let mut lines = Vec::new();
     let text = format_paged_table(fetch, None, width, table, |table, found: Endpoint| {
         let id = &found.endpoint;
-        let protocol = found.protocol.as_deref();
+        let protocol = &found.protocol;
         lines = reach.get(id, protocol).map(endpoint_access::detail_lines).unwrap_or_default();
         let state = endpoint_problem(problems, id, protocol);
         note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
@@ -120,9 +120,9 @@ pub(super) fn format_endpoint(
 fn endpoint_problem<'a>(
     problems: &'a EndpointProblems,
     id: &str,
-    protocol: Option<&str>,
+    protocol: &str,
 ) -> Option<&'a String> {
-    problems.get(&(id.into(), protocol?.into()))
+    problems.get(&(id.into(), protocol.into()))
 }
 
 /// Formats the output of `pico status revocations`.
@@ -156,12 +156,10 @@ pub(super) fn format_tunnels(
     let table = Table::new(heads).with_optional_columns(spare);
     format_paged_table(fetch, limit, width, table, |table, found: Tunnels| {
         for tunnel in found.tunnels {
-            // Older nodes report only whether a tunnel is paused.
-            let state = tunnel.state.or(tunnel.paused.and_then(|is| is.then(|| "paused".into())));
-            let state = state.filter(|one| one != "available").map(|one| format!(" ({one})"));
+            let state = (tunnel.state != "available").then(|| format!(" ({})", tunnel.state));
             let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
             table.add_row([
-                with_protocol(tunnel.endpoint, tunnel.protocol.as_deref())
+                with_protocol(tunnel.endpoint, Some(&tunnel.protocol))
                     + &shortcut.unwrap_or_default()
                     + &state.unwrap_or_default(),
                 tunnel.id,
@@ -228,11 +226,8 @@ pub(super) fn with_protocol(endpoint: String, protocol: Option<&str>) -> String 
 }
 
 /// Formats the numbers of avoided upstreams as in ` (1 unavailable)`, or as nothing if both are 0.
-fn format_avoided_upstreams(unavailable: Option<u64>, ejected: Option<u64>) -> String {
-    let text = format_counts([
-        ("unavailable", unavailable.unwrap_or(0)),
-        ("ejected", ejected.unwrap_or(0)),
-    ]);
+fn format_avoided_upstreams(unavailable: u64, ejected: u64) -> String {
+    let text = format_counts([("unavailable", unavailable), ("ejected", ejected)]);
     if text.is_empty() { text } else { format!(" ({text})") }
 }
 
@@ -322,7 +317,8 @@ mod tests {
             "id": "11-48213", "worker": 11, "endpoint": "a-shop-with-a-name-of-some-length.eu-central", "calls": 12345,
             "agent": {"id": "build-agent-7.internal.example.com", "software": "pico/0.1.0"},
             "peer": "[2001:db8:85a3::8a2e:370:7334]:51234", "subject": "ci@example.com",
-            "paused": false, "rtt_ms": 12.5, "age_seconds": 90_000,
+            "protocol": "http", "state": "available", "paused": false,
+            "rtt_ms": 12.5, "age_seconds": 90_000,
         });
         let node = json!({
             "id": "pico-0.pico.default.svc.cluster.local", "boot": "0f", "this": true, "state": "suspect",

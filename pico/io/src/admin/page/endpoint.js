@@ -32,8 +32,7 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
     loader.get(`traffic/endpoints/${id}`, { protocol }, { expected: "not_found" }),
     loader.get(`history/${id}`, { since, after, limit: 25 }),
     loader.get("agents", { endpoint: name, limit: 100 }, SLOW),
-    // An older node does not have this route.
-    loader.get("clients", { endpoint: name, limit: CLIENT_ROWS }, { expected: "not_found" }),
+    loader.get("clients", { endpoint: name, limit: CLIENT_ROWS }),
     loader.get("failures", { endpoint: name, limit: 10 }),
   ]);
   const state = row?.state ?? history?.state ?? "unknown";
