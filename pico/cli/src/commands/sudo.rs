@@ -20,6 +20,18 @@ pub(super) fn pico_as_root() -> String {
     )
 }
 
+/// Like [`pico_as_root`], but the program also receives the environment `variables`, which `sudo`
+/// would remove.
+pub(super) fn pico_as_root_keeping(variables: &[&str]) -> String {
+    let words = pico_as_root();
+    match words.strip_prefix("sudo ") {
+        Some(program) if !variables.is_empty() => {
+            format!("sudo --preserve-env={} {program}", variables.join(","))
+        }
+        Some(_) | None => words,
+    }
+}
+
 /// Returns `sudo` and a space, except on Windows and for root on a system without `sudo`.
 pub(super) fn prefix() -> &'static str {
     let is_needless = super::service::is_root() && !Path::new("/usr/bin/sudo").exists();

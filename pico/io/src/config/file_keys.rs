@@ -1,4 +1,4 @@
-//! Reads some keys of a configuration file without the others, for the simulator.
+//! Reads some keys of a configuration file without the others.
 
 use super::key::Keys;
 use super::{ConfigErrors, Refusal};

@@ -75,8 +75,8 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     format!("{clients}{exempt}{requests}{denied}")
 }
 
-const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, --basic-auth or \
-    --allow (in a file: access.public: true)";
+pub(super) const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, \
+    --basic-auth or --allow (in a file: access.public: true)";
 const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, pico port \
     add --udp, or the server's proxy.udp), and a rule with access: public if the server would require credentials";
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; this one admits ";

@@ -210,6 +210,13 @@ fn set_service_error(endpoint: &str, service: &str, error: Option<String>) {
 }
 
 impl Endpoint {
+    /// Returns whether the server keeps the endpoint closed because it is neither protected nor
+    /// public, or `None` if the agent has not learned that yet.
+    pub(crate) fn is_undeclared(&self) -> Option<bool> {
+        // The text also identifies the state in the file of an agent that still runs 0.1.6.
+        Some(self.access.first()?.contains(access::UNDECLARED_MESSAGE))
+    }
+
     fn set_offline(&mut self, reason: String) {
         self.status = Status::Offline;
         self.reason = Some(reason);

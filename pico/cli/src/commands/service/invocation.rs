@@ -274,7 +274,7 @@ const ENDPOINT_ARG: &str = "endpoint";
 /// The paths of a shell's pipes and process substitutions.
 const PIPE_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 /// The variables without Pico's prefix that select profiles, proxies, CAs and programs.
-const INHERITED_VARIABLES: [&str; 11] = [
+pub(super) const INHERITED_VARIABLES: [&str; 11] = [
     "XDG_CONFIG_HOME",
     "APPDATA",
     "https_proxy",

@@ -11,6 +11,7 @@ mod logs;
 mod manager;
 mod protection;
 mod record;
+mod reinstall;
 #[cfg(windows)]
 mod scm;
 mod status;

@@ -24,9 +24,9 @@ impl Protection {
         if let Some(rule) = &listener.rule {
             let has_all_networks = rule.networks.iter().any(|network| network.prefix_len() == 0);
             all.extend([
-                (matches!(rule.authentication, Authentication::Basic(_)), "password"),
-                (matches!(rule.authentication, Authentication::Login(_)), "login"),
-                (!rule.networks.is_empty() && !has_all_networks, "allowed networks"),
+                (matches!(rule.authentication, Authentication::Basic(_)), PASSWORD),
+                (matches!(rule.authentication, Authentication::Login(_)), LOGIN),
+                (!rule.networks.is_empty() && !has_all_networks, ALLOWED_NETWORKS),
                 (!rule.deny_networks.is_empty(), "denied networks"),
                 (!rule.methods.is_empty(), "allowed methods"),
                 (!rule.paths.is_empty(), "allowed paths"),
@@ -130,18 +130,26 @@ pub(super) fn describe_restrictions(record: &Record) -> Vec<String> {
         .collect()
 }
 
+/// Returns whether an HTTP agent has a restriction that selects its clients. Others, such as a
+/// denylist, leave its endpoint closed.
+pub(super) fn selects_clients(record: &Record) -> bool {
+    let Some(listeners) = &record.protection else {
+        let keys = ["service.access.users-file", "service.access.allow", "service.access.networks"];
+        return keys.iter().chain(&["basic-auth", "allow"]).any(|name| record.has_setting(name));
+    };
+    let mut restrictions = listeners.iter().flat_map(|listener| &listener.restrictions);
+    restrictions.any(|kind| [PASSWORD, LOGIN, ALLOWED_NETWORKS].contains(&kind.as_str()))
+}
+
 /// Returns the flags and variables that restrict access, for a record of an older version.
 fn security_setting_names(record: &Record) -> BTreeSet<String> {
     let keys = AGENT_KEYS.names().filter(|key| AGENT_KEYS.is_security_setting(key));
     let keys = keys.chain(SERVER_KEYS.names().filter(|key| SERVER_KEYS.is_security_setting(key)));
-    let is_given = |name: &&str| {
-        let variable = format!("PICO_{}", name.to_uppercase().replace(['.', '-'], "_"));
-        let mut flags = record
-            .arguments
-            .iter()
-            .filter_map(|argument| argument.strip_prefix("--")?.split('=').next());
-        record.variables.contains(&variable) || flags.any(|flag| flag == *name)
-    };
-    let all = keys.chain(["basic-auth", "allow", "private"]).filter(is_given);
-    all.map(|name| format!("the setting {name}")).collect()
+    let all = keys.chain(["basic-auth", "allow", "private"]);
+    all.filter(|name| record.has_setting(name)).map(|name| format!("the setting {name}")).collect()
 }
+
+// The names of restrictions, which records store.
+const PASSWORD: &str = "password";
+const LOGIN: &str = "login";
+const ALLOWED_NETWORKS: &str = "allowed networks";

@@ -45,6 +45,14 @@ impl Record {
         self.arguments.iter().find_map(|word| word.strip_prefix(&prefix))
     }
 
+    /// Returns whether the command has the flag `--name`, or the variable for that name.
+    pub(super) fn has_setting(&self, name: &str) -> bool {
+        let variable = format!("PICO_{}", name.to_uppercase().replace(['.', '-'], "_"));
+        let mut flags =
+            self.arguments.iter().filter_map(|word| word.strip_prefix("--")?.split('=').next());
+        self.variables.contains(&variable) || flags.any(|flag| flag == name)
+    }
+
     /// Returns whether the command is an agent, and so has endpoints.
     pub(super) fn is_agent(&self) -> bool {
         self.arguments.first().is_some_and(|name| !["server", "forward"].contains(&name.as_str()))

@@ -2,7 +2,7 @@
 
 use super::manager::{Flags, Manager, Scope, State};
 use super::record::{Record, full_name};
-use super::{CONFIG_ARG, JSON_ARG, NAME_ARG};
+use super::{CONFIG_ARG, JSON_ARG, NAME_ARG, reinstall};
 use crate::commands::screen::report::{Endpoint, HEALTH_CHECK_FAILS, Report, Status};
 use crate::commands::sudo;
 use crate::commands::table::Table;
@@ -60,6 +60,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         let mut lines = Vec::new();
         if state == State::Running || endpoints.is_some() {
             lines = service.describe_endpoints(endpoints.as_deref());
+        }
+        if let Some(record) = &record {
+            let advice = reinstall::describe(&service, record, endpoints.as_deref());
+            lines.extend(advice.iter().map(|line| log::escape(line).into_owned()));
         }
         lines.extend(error.iter().map(|why| format!("Error      {}", log::escape(why))));
         if named.is_some() || state != State::Running || outage.is_some() {
