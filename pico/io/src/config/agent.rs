@@ -36,7 +36,7 @@ pub use token_origin::TokenOrigin;
 pub(crate) use token_origin::{Renewal, SavedLogin};
 
 use super::empty::CONFIG_SETTING;
-use super::layers::{BrokenLists, Sources};
+use super::layers::{BrokenLists, Layers, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::driver::in_process::Dialer;
@@ -94,8 +94,6 @@ pub struct Agent {
     pub inspector: InspectorSettings,
     /// The secrets of the listeners' private links.
     pub links: PrivateLinks,
-    /// Whether an access restriction is empty or misspelled.
-    has_ignored_guard: bool,
     /// The keys that the user has set and that have no effect on TCP and UDP listeners.
     given_http_keys: Vec<String>,
     public_ports: Vec<PublicPort>,
@@ -153,17 +151,7 @@ impl Agent {
         if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {
             errors.add(format!("{file}: {LISTENERS_KEY}: expected at least one listener"));
         }
-        if runnable && let Some(from) = layers.empty_source(CONFIG_SETTING) {
-            errors.add(format!("{from} is empty; expected a file with a list of listeners"));
-        }
-        for from in layers.blank_sources("access.allow") {
-            errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY_MESSAGE));
-        }
-        // The file that an empty `PICO_CONFIG` fails to name can have any restriction.
-        agent.has_ignored_guard = layers
-            .ignored_guards
-            .iter()
-            .any(|guard| is_access_restriction(&guard.key) || guard.key == CONFIG_SETTING);
+        report_ignored_restrictions(&layers, runnable, &mut errors);
         agent.add_listener_items(&layers, runnable, &mut errors);
         agent.given_http_keys.extend(tcp::given_http_keys(&layers));
         if runnable {
@@ -331,7 +319,6 @@ impl Default for Agent {
             login: None,
             saved_login: None,
             tenant_api: None,
-            has_ignored_guard: false,
             links: PrivateLinks::default(),
             given_http_keys: Vec::new(),
             public_ports: Vec::new(),
@@ -341,6 +328,29 @@ impl Default for Agent {
             broken_lists: BrokenLists::Fail,
             broken_users: BTreeMap::new(),
         }
+    }
+}
+
+/// Reports each access setting that is empty or misspelled, because the agent would serve without
+/// that restriction.
+fn report_ignored_restrictions(layers: &Layers, runnable: bool, errors: &mut ConfigErrors) {
+    for from in layers.blank_sources("access.allow") {
+        errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY_MESSAGE));
+    }
+    let has_blank_allow_list = layers.blank_sources("access.allow").next().is_some();
+    for guard in &layers.ignored_guards {
+        let is_reported = has_blank_allow_list && guard.key.ends_with("access.allow");
+        if is_access_restriction(&guard.key) && !is_reported {
+            errors.add(guard.message.clone());
+        }
+    }
+    // The file that an empty `PICO_CONFIG` fails to name can have any restriction.
+    if let Some(from) = layers.empty_source(CONFIG_SETTING) {
+        errors.add(if runnable {
+            format!("{from} is empty; expected a file with a list of listeners")
+        } else {
+            format!("{from} is empty; set it to a configuration file, or remove it")
+        });
     }
 }
 
@@ -377,3 +387,36 @@ fn parse_endpoint_id(text: &str) -> Result<EndpointId, String> {
 
 /// The end of the error message for TLS options on a service address that does not use TLS.
 const NEEDS_HTTPS: &str = "must start with https:// to use TLS options";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sys::draft;
+    use pico_core::endpoints::Authentication;
+
+    fn load(name: &str, text: &str) -> Result<Agent, Refusal> {
+        draft::with_files(vec![(name.into(), text.into())], || Agent::from_file(name))
+    }
+
+    #[test]
+    fn empty_access_setting_is_an_error() {
+        let text = "service:\n  access:\n    users-file:\nlisteners:\n- {endpoint: a, addr: 80}\n";
+        let Refusal(why) = load("/empty-access.yaml", text).unwrap_err();
+        assert!(why.contains("access.users-file"), "{why}");
+    }
+
+    #[test]
+    fn reload_keeps_a_private_link() {
+        let text = "listeners:\n- {endpoint: a, addr: 80, access: {private: true}}\n";
+        let link = |agent: &Agent| {
+            let rule = agent.options.listeners[0].rule.clone().unwrap();
+            let Authentication::Link(link) = rule.authentication else { panic!("not private") };
+            link
+        };
+        let running = load("/private.yaml", text).unwrap();
+        let mut reloaded = load("/private.yaml", text).unwrap();
+        assert_ne!(link(&reloaded), link(&running));
+        reloaded.keep_links(&running.links);
+        assert_eq!(link(&reloaded), link(&running));
+    }
+}

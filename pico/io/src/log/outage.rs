@@ -5,7 +5,7 @@ use super::tls::missing_alt_name;
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::agent::describe_unix_socket_fault;
-use pico_core::internal::agent::{DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE, SETTING_IGNORED};
+use pico_core::internal::agent::{DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE};
 use pico_core::internal::tcp;
 use pico_core::log_event::{
     DisconnectReason, HANDSHAKE_TIMEOUT, LOOKUP_TIMEOUT, ProxyError, TLS_TIMEOUT, TlsError,
@@ -133,7 +133,6 @@ pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
         () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
         () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
         () if code == tcp::UNSUPPORTED_ERROR_CODE => format!(": {TCP_UNSUPPORTED_MESSAGE}"),
-        () if code == SETTING_IGNORED => format!(": {SETTING_IGNORED_MESSAGE}"),
         () if code == DISPLACED => format!(": {DISPLACED_MESSAGE}"),
         () if code == NAME_IN_USE => format!(": {NAME_IN_USE_MESSAGE}"),
         () if code == LOGIN_UNSUPPORTED => format!(": {LOGIN_UNSUPPORTED_MESSAGE}"),
@@ -173,8 +172,6 @@ const REDIRECTED_MESSAGE: &str = "check connect.url, which may need to start wit
 const NO_UPGRADE_HINT: &str = "any reverse proxy must forward the Upgrade and Connection headers";
 const TLS_PORT_HINT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT_HINT: &str = ": this is the proxy port; set connect.url to the upstream port";
-const SETTING_IGNORED_MESSAGE: &str = "a security setting is empty or misspelled, which the \
-    server's security level forbids; correct or remove the setting that the warning names";
 const DISPLACED_MESSAGE: &str = "a better protected agent has taken over this name; this agent \
     stays disconnected until you restart it";
 const NAME_IN_USE_MESSAGE: &str = "another machine serves this generated name; pass --name with \

@@ -123,7 +123,6 @@ impl Agent {
         };
         listener.transport = transport;
         listener.protocol = Some(version.to_protocol(http2));
-        listener.has_ignored_guard = self.has_ignored_guard;
         if let Target::Folder(folder) = target {
             self.add_folder(self.options.listeners.len(), None, folder);
         }
