@@ -111,10 +111,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             return Err(io::Error::other(why).into());
         }
         // A running node that fails, as with a full disk, is no reason for a weaker invite.
-        Err(why)
-            if error_code(&why).is_some()
-                && node.config_value("security-level").is_some_and(|level| level != "1") =>
-        {
+        Err(why) if error_code(&why).is_some() => {
             let why = format!(
                 "no invite was printed, but the tenant may exist now; the node reported: {why}"
             );

@@ -49,7 +49,7 @@ impl Cluster {
     /// Describes each port of the load balancer that is open to any agent. The nodes listen on
     /// loopback, so they do not warn. Returns `None` if their configuration is invalid.
     fn describe_open_agent_ports(&self) -> Option<Vec<String>> {
-        // Like the nodes, override the proxy port's address, which security level 2 could refuse.
+        // Like the nodes, override the proxy port's address, which open agents could make invalid.
         let file = self.node_config_file().to_str()?;
         let arguments = ["server", "--config", file, "--proxy.bind-addr", "127.0.0.1:0"];
         let matches =

@@ -17,7 +17,6 @@ use pico_core::internal::index::PatternIndex;
 use pico_core::internal::rules::{
     AccessMode, Inheritance, InvalidRule, KEYS, Key, NOBODY, NetworkSet, RuleKeys, clean,
 };
-use pico_core::node::SecurityLevel;
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
@@ -68,7 +67,6 @@ impl EndpointsFile {
     pub(crate) fn open(
         file: PathBuf,
         requires_tokens: bool,
-        level: SecurityLevel,
         broken_lists: BrokenLists,
     ) -> Result<Arc<Self>, Vec<String>> {
         let path = file.clone();
@@ -78,7 +76,7 @@ impl EndpointsFile {
             let is_startup = is_startup.swap(false, Ordering::Relaxed);
             let broken_lists = if is_startup { broken_lists } else { BrokenLists::Fail };
             let text = read_reloadable(&file).map_err(|why| vec![why])?;
-            parse(&file, &text, requires_tokens, level, broken_lists).map(Arc::new)
+            parse(&file, &text, requires_tokens, broken_lists).map(Arc::new)
         };
         let parsed = Reloadable::open(vec![path.clone()], make)?;
         let mut users = BTreeMap::new();
@@ -342,7 +340,6 @@ fn parse(
     file: &Path,
     text: &str,
     requires_tokens: bool,
-    level: SecurityLevel,
     broken_lists: BrokenLists,
 ) -> Result<Parsed, Vec<String>> {
     let mut parsed = Parsed::default();
@@ -367,7 +364,7 @@ fn parse(
             );
             flaws.add(line, why);
         }
-        let inherits_by_level = level >= SecurityLevel::Three && !value.0.contains_key("inherit");
+        let states_inherit = value.0.contains_key("inherit");
         let lists = [Purpose::Allow, Purpose::Deny].map(|it| (it, value.0.remove(key_of(it))));
         let mut keys = RuleKeys::default();
         if lists[0].1.is_some() {
@@ -384,8 +381,7 @@ fn parse(
             rule.inheritance = Inheritance::Implied;
         } else if rule.inheritance != Inheritance::Stated {
             // In a file, even a key with its default value makes a rule more than a denylist.
-            rule.inheritance =
-                if inherits_by_level { Inheritance::ByLevel } else { Inheritance::Off };
+            rule.inheritance = if states_inherit { Inheritance::Off } else { Inheritance::ByLevel };
             index.push(&rule.endpoint);
             patterns.push(rule.endpoint.clone());
         }
@@ -518,7 +514,7 @@ mod tests {
     use pico_core::routing::PublicUrl;
 
     fn parsed(text: &str) -> Result<Rules, String> {
-        let parsed = parse(Path::new("/e.yaml"), text, true, SecurityLevel::One, BrokenLists::Fail)
+        let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail)
             .map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.build_rules(&BTreeMap::new()))
     }
@@ -588,14 +584,8 @@ mod tests {
             assert!(why.starts_with(&format!("/e.yaml:{told}")), "{rule}: {why}");
             assert_eq!(why.lines().count(), 1, "{why}");
         }
-        let why = parse(
-            Path::new("e"),
-            "- endpoint: a\n  access: token",
-            false,
-            SecurityLevel::One,
-            BrokenLists::Fail,
-        )
-        .unwrap_err();
+        let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false, BrokenLists::Fail)
+            .unwrap_err();
         assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
     }
 
@@ -606,21 +596,15 @@ mod tests {
             ("endpoint: a, paths: [/a, '/users/:id'], methods: ALL", 2),
             ("endpoint: a, allow: ['group:a,b', 'group:cn=a,ou=b', a@a..com]", 2),
         ] {
-            let parsed = parse(
-                Path::new("e"),
-                &format!("- {{{rule}}}"),
-                true,
-                SecurityLevel::One,
-                BrokenLists::Fail,
-            )
-            .unwrap();
+            let parsed =
+                parse(Path::new("e"), &format!("- {{{rule}}}"), true, BrokenLists::Fail).unwrap();
             assert_eq!(parsed.warnings.len(), warnings, "{:?}", parsed.warnings);
         }
     }
 
     #[test]
     fn tls_passthrough_follows_the_first_rule_that_matches_the_sni() {
-        let rules = "- {endpoint: web, hosts: web.test}\n- {endpoint: db-old, passthrough: false}\n\
+        let rules = "- {endpoint: web, hosts: web.test}\n- {endpoint: db-old, inherit: false}\n\
                      - {endpoint: vault, hosts: '*.bank.test', access: public, passthrough: true}\n\
                      - {endpoint: db*, access: public, passthrough: true}\n";
         let rules = parsed(rules).unwrap();

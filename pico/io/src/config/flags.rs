@@ -58,6 +58,7 @@ impl<S> Key<S> {
             .value_name(self.placeholder())
             .value_hint(hint)
             .action(self.action())
+            .hide(self.is_hidden)
             .help(self.append_default(self.help))
             .long_help(self.long_help())
     }

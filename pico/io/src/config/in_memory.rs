@@ -9,7 +9,6 @@ use pico_core::agent::Options;
 use pico_core::endpoints::Rules;
 use pico_core::host::Port;
 use pico_core::node::NodeConfig;
-use pico_core::node::SecurityLevel;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -75,13 +74,8 @@ fn loaded(server: &Server) -> LoadedServer {
 }
 
 /// Loads the endpoints file at `path`, for a proxy port that requires no tokens.
-pub fn rules(
-    path: &str,
-    level: SecurityLevel,
-    files: Vec<(PathBuf, String)>,
-) -> Result<Rules, Vec<String>> {
+pub fn rules(path: &str, files: Vec<(PathBuf, String)>) -> Result<Rules, Vec<String>> {
     draft::with_files(files, || {
-        Ok(EndpointsFile::open(path.into(), false, level, super::layers::BrokenLists::Fail)?
-            .rules())
+        Ok(EndpointsFile::open(path.into(), false, super::layers::BrokenLists::Fail)?.rules())
     })
 }

@@ -13,7 +13,7 @@ pub(crate) struct Key<S> {
     /// repeated, each value is appended, and an empty value clears the list.
     ///
     /// A final `!` marks a security setting, which is off or weaker without a value. Its flag must
-    /// not be empty, and a blank key or variable causes a warning.
+    /// not be empty, and a blank key or variable is reported.
     ///
     /// A final `^` marks an agent's key that a node has too, with a value that the two cannot
     /// share. Its variable starts with `PICO_AGENT_`, because they often share an environment.
@@ -26,6 +26,9 @@ pub(crate) struct Key<S> {
     pub(super) default: &'static str,
     /// The description shown in `--help` and in the configuration reference.
     pub(super) help: &'static str,
+    /// Whether the key exists only for stored configurations. Help and the reference omit it, and
+    /// `pico config show` lists it only if it is set.
+    pub(super) is_hidden: bool,
     parser: Parser<S>,
 }
 
@@ -73,6 +76,7 @@ impl Declaration {
             value_syntax: self.value_syntax,
             default: self.default,
             help: self.help,
+            is_hidden: false,
             parser,
         }
     }
@@ -120,6 +124,10 @@ impl<S> Key<S> {
         let help = "HTTP proxy through which to connect to the server, or off. Overrides the \
                     https_proxy environment variable";
         key(name, "URL", "(the https_proxy environment variable)").help(help).set(set)
+    }
+
+    pub(super) const fn hidden(self) -> Self {
+        Self { is_hidden: true, ..self }
     }
 
     /// Parses a value and stores it in the settings. The error describes the expected format.

@@ -128,7 +128,7 @@ pub(super) struct Layers {
 }
 
 /// A restriction that has no effect, because its value is empty or its variable is misspelled. That
-/// is a warning at security level 1, and an error at level 2.
+/// is an error for a node and for an agent's access settings, and otherwise a warning.
 pub(super) struct IgnoredGuard {
     /// The name of the key or section.
     pub(super) key: String,
@@ -443,6 +443,7 @@ impl<S> Keys<S> {
         let mut all = Vec::new();
         for key in self.iter() {
             let (value, from) = match layers.assignments.get(key.name) {
+                None if key.is_hidden => continue,
                 None => (key.default.to_owned(), "default".to_owned()),
                 Some(given) if self.is_secret(key.name) => {
                     (masked(&given.values), given.source.clone())

@@ -54,9 +54,9 @@ pub use profile::{
 pub use reference::reference;
 pub use server::Acme;
 pub(crate) use server::FixedPort;
-pub use server::Server;
 #[cfg(feature = "cli")]
 pub use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
+pub use server::{SECURITY_LEVEL_KEY, Server};
 pub use value::{
     parse_bandwidth, parse_count, parse_long_duration, parse_networks, parse_positive_duration,
     parse_size,

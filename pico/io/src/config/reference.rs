@@ -20,7 +20,8 @@ pub fn reference() -> String {
 
 fn write_section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
     let _ = writeln!(page, "\n## `{title}`");
-    for (heading, rows) in keys.topics() {
+    for (heading, mut rows) in keys.topics() {
+        rows.retain(|key| !key.is_hidden);
         let _ = write!(
             page,
             "\n### {heading}\n\n| key | variable | value | default | description |\n\
@@ -174,22 +175,24 @@ effective value of each key and its source.
 A key marked as security turns on a protection, so an empty value is probably a mistake:
 
 - An empty flag, as in `--upstream.auth.keys-file \"$UNSET\"`, is an error (exit status 2).
-- An empty variable, or an empty key in the file, counts as unset and causes a warning.
+- An empty variable, or an empty key in the file, is an error for a node and for an agent's \
+`access` keys. Otherwise it counts as unset and causes a warning.
 - A value that consists of whitespace is an error in all three places.
 
-An empty variable or key also causes a warning if it leaves a port on all interfaces or a quota \
-off, and so does an empty `PICO_CONFIG`, `proxy.endpoint-header`, `proxy.public-url`, \
-`acme.directory` or `proxy-url`. An empty URL [never selects a \
+A node also refuses an empty variable or key that leaves a port on all interfaces or a quota \
+off, and an empty `PICO_CONFIG`, `proxy.endpoint-header`, `proxy.public-url`, \
+`acme.directory` or `proxy-url`. An agent refuses an empty `PICO_CONFIG`, and warns about the \
+others. An empty URL [never selects a \
 profile](profiles.md#selecting-the-server).
 
 A `PICO_*` variable that no command reads and that the file does not expand causes a warning if \
-its name resembles a setting, or has a word such as `AUTH` or `PASSWORD`.
-
-From [security level 2](protection.md#empty-and-misspelled-settings) on, empty values and misspelled \
-security settings are errors.
+its name resembles a setting, or has a word such as `AUTH` or `PASSWORD`. A \
+[misspelled security setting](protection.md#empty-and-misspelled-settings) is treated like an \
+empty variable.
 
 A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \
-private, and if a port beyond loopback accepts agents without a token or a client certificate.
+private, and if the upstream port accepts agents beyond loopback without a token or a client \
+certificate. On the proxy port, that is an error.
 
 ## Environment variables in the file
 
@@ -207,7 +210,8 @@ exceptions, so that a forgotten variable cannot turn off a protection:
 as `${VAR:}`.
 - An `access` key must not be empty.
 
-An empty variable in a part of a value, as in `${HOST}:8002`, causes a warning unless it is written \
+An empty variable in a part of a value, as in `${HOST}:8002`, is treated like an empty security \
+setting unless it is written \
 as `${VAR:}`. It is an error if the path of a listener's folder then ends with a slash.
 
 ## Value formats

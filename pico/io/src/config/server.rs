@@ -94,10 +94,8 @@ pub struct Server {
     pub(crate) udp_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
     value_warnings: Vec<String>,
-    /// Those of the warnings that are errors at security level 2.
-    pub ignored_guards: Vec<String>,
-    /// The security level, unless the configuration leaves it to the default.
-    pub(crate) stated_security_level: Option<SecurityLevel>,
+    /// Whether the configuration has `security-level: 3`.
+    pub(crate) states_level_three: bool,
     /// A hash of each key's value, to detect changes of the configuration file.
     pub(crate) value_hashes: BTreeMap<&'static str, u64>,
     auth: Auth,
@@ -158,16 +156,13 @@ impl Server {
         }
         layers.add_locations(&mut errors);
         for guard in &layers.ignored_guards {
-            // A mistake in the level itself must not select the level that tolerates mistakes.
-            if server.node.security_level >= SecurityLevel::Two || guard.key == "security-level" {
-                errors.add(guard.message.clone());
-            }
-            server.ignored_guards.push(guard.message.clone());
+            errors.add(guard.message.clone());
         }
         errors.finish()?;
-        server.stated_security_level =
-            layers.is_given("security-level").then_some(server.node.security_level);
         server.value_warnings = layers.warnings();
+        if layers.is_given(SECURITY_LEVEL_KEY) && !server.states_level_three {
+            server.value_warnings.push(LOWER_LEVEL_MESSAGE.into());
+        }
         server.value_hashes = KEYS.hash_values(&layers);
         server.login_digests = login_digests::LoginDigests::new(&server, &layers);
         Ok((server, KEYS.effective_settings(&layers)))
@@ -256,8 +251,7 @@ impl Server {
         }
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.token_ports.contains(&Port::Proxy);
-            let opened =
-                EndpointsFile::open(file, requires_tokens, self.node.security_level, broken_lists);
+            let opened = EndpointsFile::open(file, requires_tokens, broken_lists);
             self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
             if let Some(file) = &self.endpoints {
                 self.node.rules = Arc::new(file.rules());
@@ -325,8 +319,7 @@ impl Default for Server {
             fixed_ports: Vec::new(),
             udp_ports: Vec::new(),
             value_warnings: Vec::new(),
-            ignored_guards: Vec::new(),
-            stated_security_level: None,
+            states_level_three: false,
             value_hashes: BTreeMap::new(),
             auth: Auth::default(),
             raw_login: login::RawSettings::default(),
@@ -361,11 +354,17 @@ fn default_node_config(gossip_address: SocketAddr) -> NodeConfig {
     // The driver uses Noise, and `validate` requires cluster keys beyond loopback.
     node.gossip_port_is_secured = true;
     node.is_drain_delay_set = false;
+    node.security_level = SecurityLevel::Three;
     // `restrict_hosts` decides both, once the addresses are known.
     node.admin_hosts = None;
     node.check_gossip_host = false;
     node
 }
+
+/// The key with which stored configurations select a security level.
+pub const SECURITY_LEVEL_KEY: &str = "security-level";
+const LOWER_LEVEL_MESSAGE: &str = "security-level: 1 and 2 have no effect, because an endpoint is \
+    always closed unless it is protected or declared public; remove this setting";
 
 /// The number of file descriptors to keep in reserve. The process reserves this many for files
 /// other than connections. Each worker also reserves this many for connections that it accepts
@@ -376,3 +375,46 @@ const WORKERS_DEFAULT_MAX: usize = 16;
 /// The largest allowed value of `proxy.limit.head`.
 pub(super) const HEAD_MAX: usize = 1 << 20;
 pub(super) const FIELDS_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sys::draft;
+
+    fn load(name: &str, text: &str) -> Result<(Server, Vec<Setting>), Refusal> {
+        let files = vec![(name.into(), text.into())];
+        draft::with_files(files, || Server::load(Sources::from_file(name), false))
+    }
+
+    #[test]
+    fn security_level_is_accepted_and_warns_below_three() {
+        for (level, is_three) in [("1", false), ("2", false), ("3", true)] {
+            let file = format!("/level-{level}.yaml");
+            let (server, _) = load(&file, &format!("security-level: {level}")).unwrap();
+            assert_eq!(server.states_level_three, is_three);
+            assert_eq!(server.value_warnings.is_empty(), is_three);
+        }
+        assert!(load("/level-4.yaml", "security-level: 4").is_err());
+    }
+
+    #[test]
+    fn unset_security_level_is_neither_listed_nor_reported() {
+        let (server, settings) = load("/no-level.yaml", "workers: 1").unwrap();
+        assert!(server.value_warnings.is_empty());
+        assert!(settings.iter().all(|setting| setting.key != SECURITY_LEVEL_KEY));
+    }
+
+    #[test]
+    fn empty_security_setting_is_an_error() {
+        let Refusal(why) = load("/empty.yaml", "upstream:\n  auth:\n    keys-file:\n").unwrap_err();
+        assert!(why.contains("upstream.auth.keys-file"), "{why}");
+    }
+
+    #[test]
+    fn agents_on_a_public_proxy_port_must_authenticate() {
+        let Refusal(why) = load("/agents.yaml", "proxy:\n  agents: true\n").unwrap_err();
+        assert!(why.contains("proxy.agents"), "{why}");
+        let on_loopback = "proxy:\n  agents: true\n  bind-addr: 127.0.0.1:0\n";
+        assert!(load("/local-agents.yaml", on_loopback).is_ok());
+    }
+}

@@ -146,9 +146,6 @@ impl Plan {
         let state = server.state_dir.as_deref().map(StateDir::open).transpose();
         let state = state.map_err(|why| Refusal(format!("state-dir: {why}")))?;
         let records = state.as_ref().map_or(&[][..], |(_, records)| records);
-        if server.stated_security_level.is_none() && StoredState::had_level_three(records) {
-            return Err(Refusal(LEVEL_OMITTED_MESSAGE.into()).into());
-        }
         // Write the revocations file now, so that an unwritable file fails at startup and not at
         // the first revocation.
         if let Some(file) = &mut server.revocations {
@@ -513,6 +510,3 @@ pub fn watch_fatal_events(
 
 /// The time in which agents of all versions reconnect after a prompt restart.
 const STARTUP_HOLD: Duration = Duration::from_secs(2);
-
-const LEVEL_OMITTED_MESSAGE: &str = "security-level: this key is not set, but the node last ran at \
-    level 3 with this state-dir; set it to 3, or to 1 or 2 to make undeclared endpoints public";

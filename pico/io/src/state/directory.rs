@@ -161,7 +161,7 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
 
 const RECOVERY_ADVICE: &str = "It holds the access rules and revocations, so starting without it \
     can make protected endpoints public. If cluster.join lists another node that has its state, \
-    move the file away and start with --security-level 2 or 3, which admits nobody until the rules are \
+    move the file away and start the server, which admits nobody until the rules are \
     copied. Otherwise keep clients out: block the proxy port and all TCP and UDP endpoints' ports \
     in the firewall, and stop any web server in front. Then move the file away, start the server, \
     and run pico restore with a backup, or repeat your rules and revocations, before you let \

@@ -14,7 +14,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use files::NewFile;
 use pico_core::gossip::Key;
 use pico_core::internal::acme::{is_private, parse_certificate_name};
-use pico_io::config::{Refusal, SERVER_KEYS, validate};
+use pico_io::config::{Refusal, SECURITY_LEVEL_KEY, SERVER_KEYS, validate};
 use pico_io::driver::process;
 use pico_io::http_client::Url;
 use pico_io::log;
@@ -29,12 +29,7 @@ use web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets, WebServer};
 
 /// The flags that set the configuration key of the same name: the key, the value's placeholder,
 /// and the help.
-const CONFIG_KEY_FLAGS: [(&str, &str, &str); 13] = [
-    (
-        SECURITY_LEVEL_KEY,
-        "1|2|3",
-        "Security level; 3 is recommended [default: ask, or 1 in a script]",
-    ),
+const CONFIG_KEY_FLAGS: [(&str, &str, &str); 12] = [
     (
         PROXY_PORTS_KEY,
         "PORTS",
@@ -87,7 +82,13 @@ pub(super) fn command() -> Command {
         .mut_arg(PROXY_PORTS_KEY, |ports| {
             ports.long("ports").alias(PROXY_PORTS_KEY).hide_short_help(false)
         })
-        .mut_arg(SECURITY_LEVEL_KEY, |level| level.hide_short_help(false))
+        // Existing scripts pass this flag, which has no effect.
+        .arg(
+            Arg::new(SECURITY_LEVEL_KEY)
+                .long(SECURITY_LEVEL_KEY)
+                .value_parser(["1", "2", "3"])
+                .hide(true),
+        )
         .mut_arg(DNS_COMMAND_KEY, |command| command.conflicts_with(DNS_ADDRESS_KEY))
         .arg(
             option(
@@ -130,9 +131,6 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     check_configuration(&plan, &files)?;
     if plan.uses_acme() && !matches.get_flag(ACCEPT_TERMS_ARG) {
         prompt_email_and_terms(&mut plan)?;
-    }
-    if is_interactive() && !matches.get_flag(ACCEPT_TERMS_ARG) {
-        prompt_security_level(&mut plan)?;
     }
     files.insert(0, NewFile::public(FILE_NAME, plan.render_config()));
     files::create(&plan.directory, &files, owner)?;
@@ -359,19 +357,6 @@ fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
     if ["y", "yes"].contains(&answer.as_str()) { Ok(()) } else { Err(refusal()) }
 }
 
-/// Asks for the security level, unless a flag has set it.
-fn prompt_security_level(plan: &mut Plan) -> io::Result<()> {
-    while !plan.config_values.contains_key(SECURITY_LEVEL_KEY) {
-        log::write_stderr(SECURITY_LEVEL_ADVICE);
-        let answer = log::prompt("Security level, 1, 2 or 3 (recommended) [3]: ")?;
-        match validate_value(SECURITY_LEVEL_KEY, if answer.is_empty() { "3" } else { &answer }) {
-            Ok(level) => plan.config_values.extend([(SECURITY_LEVEL_KEY, level)]),
-            Err(why) => log::write_stderr(&why),
-        }
-    }
-    Ok(())
-}
-
 fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
@@ -390,7 +375,6 @@ const ACCEPT_TERMS_ARG: &str = "accept-terms";
 const ADDRESS_ARG: &str = "address";
 const WEB_SERVER_ARG: &str = "web-server";
 const ISSUER_CA_ARG: &str = "issuer-ca";
-const SECURITY_LEVEL_KEY: &str = "security-level";
 const ACME_EMAIL_KEY: &str = "acme.email";
 const ACME_DIRECTORY_KEY: &str = "acme.directory";
 const ACME_ROOT_CAS_KEY: &str = "acme.root-cas";
@@ -403,22 +387,18 @@ const UPSTREAM_ADDRESS_KEY: &str = "upstream.bind-addr";
 const ADMIN_ADDRESS_KEY: &str = "admin.bind-addr";
 const GOSSIP_ADDRESS_KEY: &str = "gossip.bind-addr";
 
-const SECURITY_LEVEL_ADVICE: &str = "\
-At security level 3, an endpoint is closed until its agent or a rule makes it public or protects it.
-Choose a lower level only for scripts, agents or nodes that need the defaults of earlier versions.";
-
 const NOTES: &str = "\
 Writes pico.yaml, tokens.keys and cluster.keys, and prints the DNS records to create. It never
-overwrites a file and contacts no other machine. On a terminal, it asks for an email address, for
-agreement to the CA's terms and for the security level. With --accept-terms, it asks nothing.
+overwrites a file and contacts no other machine. On a terminal, it asks for an email address and for
+agreement to the CA's terms. With --accept-terms, it asks nothing.
 
 If nginx or Caddy has port 80 or 443, Pico listens on loopback behind it, and the command prints the
 lines for that web server. Beside any other program, Pico uses port 8443.";
 
 const EXAMPLES: &str = "\
 Examples:
-  pico init example.com --security-level 3
-  pico init example.com --security-level 3 --ports 20000-29999
-  pico init tunnels.example.com --security-level 3 --accept-terms --email ops@example.com
-  pico init tunnels.example.com --security-level 3 --web-server caddy
-  sudo \"$(command -v pico)\" init example.com --security-level 3 --dir /etc/pico";
+  pico init example.com
+  pico init example.com --ports 20000-29999
+  pico init tunnels.example.com --accept-terms --email ops@example.com
+  pico init tunnels.example.com --web-server caddy
+  sudo \"$(command -v pico)\" init example.com --dir /etc/pico";

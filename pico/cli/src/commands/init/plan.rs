@@ -4,7 +4,7 @@ use super::web_server::{HTTPS_PORT, ListeningSockets, WebServer};
 use super::{
     ACME_DIRECTORY_KEY, ACME_EMAIL_KEY, ACME_ROOT_CAS_KEY, ADMIN_ADDRESS_KEY, DNS_ADDRESS_KEY,
     DNS_COMMAND_KEY, GOSSIP_ADDRESS_KEY, PROXY_ADDRESS_KEY, PROXY_PORTS_KEY, REDIRECT_ADDRESS_KEY,
-    SECURITY_LEVEL_KEY, UPSTREAM_ADDRESS_KEY, caddy, machine, nginx,
+    UPSTREAM_ADDRESS_KEY, caddy, machine, nginx,
 };
 use crate::commands::cert::shell_quote_path;
 use crate::commands::local_node::{FILE_NAME, SYSTEM_DIRECTORY, https_url};
@@ -74,16 +74,8 @@ impl Plan {
             "" => "#gossip:\n#  bind-addr: 10.0.0.1:8004\n".to_owned(),
             line => format!("gossip:\n{line}"),
         };
-        // Without a choice, the key stays unset, so that a node of version 0.1.4 accepts the file.
-        let level = match self.config_value(SECURITY_LEVEL_KEY) {
-            "" => format!("#{SECURITY_LEVEL_KEY}: 2"),
-            level => format!("{SECURITY_LEVEL_KEY}: {level}"),
-        };
         format!(
             r#"# Pico server for {domain}. Run `pico config reference` to list all keys.
-
-# Level 3 keeps each endpoint closed until it is protected or declared public. The default is 1.
-{level}
 
 {acme}{proxy}  public-url: "{public_url}"
   agents: true

@@ -175,8 +175,8 @@ const ROWS: &[ListenerKey] = &[
         .place(Access, &[Http, Folder, Tcp], &[Agent, Listener]),
     key("access.public", "true|false", "false")
         .help(
-            "Declare that anyone may use the endpoint, which a server at security level 3 \
-             otherwise keeps closed. The server's rules and tokens still apply",
+            "Declare that anyone may use the endpoint, which is otherwise closed unless it is \
+             protected. The server's rules and tokens still apply",
         )
         .set_by_name(set_access)
         .place(Access, &[Http, Folder, Tcp, Udp], &[Agent, Listener]),

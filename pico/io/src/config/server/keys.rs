@@ -1,6 +1,8 @@
 //! The configuration keys of `pico server`.
 
-use super::{FIELDS_MAX, HEAD_MAX, Server, acme, fixed_ports, public_ports, quotas};
+use super::{
+    FIELDS_MAX, HEAD_MAX, SECURITY_LEVEL_KEY, Server, acme, fixed_ports, public_ports, quotas,
+};
 use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, port_tls};
@@ -14,7 +16,6 @@ use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::parse_key_list;
 use crate::parse::suggest::parse_keyword;
 use pico_core::Limits;
-use pico_core::node::SecurityLevel;
 use pico_core::routing::PublicUrl;
 use std::net::SocketAddr;
 
@@ -43,7 +44,7 @@ pub static KEYS: Keys<Server> = Keys {
         ("Admin authentication", port_auth!("admin.auth", auth.admin)),
         ("Cluster", GOSSIP),
         ("Cluster", CLUSTER),
-        ("Security level", SECURITY_LEVEL),
+        ("State", SECURITY_LEVEL),
         ("State", STATE),
         ("History and webhook", super::history::KEYS),
         ("Shutdown and workers", PROCESS),
@@ -474,17 +475,15 @@ const CLUSTER: &[Key<Server>] = &[
         .set(|s, text| flag(text).map(|found| s.insecure = found)),
 ];
 
-/// The key that selects safer defaults than those of earlier releases.
-const SECURITY_LEVEL: &[Key<Server>] = &[key("security-level", "1|2|3!", "1")
-    .help(
-        "Level 3 is recommended: an endpoint is closed unless it is protected or declared public. \
-         pico doctor lists what a higher level would change",
-    )
-    .set(|s, text| {
-        let known =
-            [("1", SecurityLevel::One), ("2", SecurityLevel::Two), ("3", SecurityLevel::Three)];
-        parse_keyword(text, &known).map(|found| s.node.security_level = found)
-    })];
+/// A key that stored configurations have. It remains a security setting, because an empty or
+/// misspelled level would change the meaning of stored rules.
+const SECURITY_LEVEL: &[Key<Server>] = &[key(SECURITY_LEVEL_KEY, "1|2|3!", "")
+    .help("3 if the stored rules and ports were written for security level 3")
+    .set(|s: &mut Server, text| {
+        let parse = |text: &str| parse_keyword(text, &[("1", false), ("2", false), ("3", true)]);
+        parse_optional(text, parse).map(|found| s.states_level_three = found == Some(true))
+    })
+    .hidden()];
 
 /// Storage that outlasts a restart.
 const STATE: &[Key<Server>] = &[key("state-dir", "DIR!", "")

@@ -4,23 +4,20 @@ use super::Server;
 use super::bypasses::requires_certificate;
 use crate::config::ConfigErrors;
 use pico_core::host::Port;
-use pico_core::node::SecurityLevel;
 use std::net::SocketAddr;
 
 impl Server {
-    /// Reports an error at security level 2 if every client can also register as an agent.
+    /// Reports an error if every client can also register as an agent.
     ///
     /// An open upstream port is only a warning, because it can be on a private network.
-    pub(super) fn check_open_agent_ports(&mut self, errors: &mut ConfigErrors) {
+    pub(super) fn check_open_agent_ports(&self, errors: &mut ConfigErrors) {
         // If the keys could not be loaded, do not also report that they are missing.
         if errors.mentions("upstream.auth.") {
             return;
         }
-        let Some(warning) = self.describe_open_proxy_port() else { return };
-        if self.node.security_level >= SecurityLevel::Two {
-            errors.add(format!("proxy.agents: {warning}"));
+        if let Some(why) = self.describe_open_proxy_port() {
+            errors.add(format!("proxy.agents: {why}"));
         }
-        self.ignored_guards.push(warning);
     }
 
     /// Describes each port that other machines can reach, and on which an agent needs neither a
