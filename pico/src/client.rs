@@ -37,6 +37,9 @@ impl Client {
     /// gRPC, whichever version the public client uses. To receive all requests over HTTP/2,
     /// [set](ClientBuilder::set) `service.protocol` to `h2c`.
     ///
+    /// The endpoint is closed unless a rule on the server protects or publishes it. To make it
+    /// [public](EndpointBuilder::public) or to protect it here, use [`endpoint`](Self::endpoint).
+    ///
     /// # Errors
     ///
     /// Fails immediately if the server rejects the token or the endpoint, if TLS fails, or if a token

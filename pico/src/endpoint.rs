@@ -61,8 +61,8 @@ impl EndpointBuilder {
         self.set("service.access.private", true)
     }
 
-    /// Declares that anyone may use this HTTP endpoint. A server at security level 3 keeps an
-    /// endpoint closed unless it is public or protected. The server's rules still apply.
+    /// Declares that anyone may use this HTTP endpoint. A server keeps an endpoint closed
+    /// unless it is public or protected. The server's rules still apply.
     pub fn public(self) -> Self {
         self.set("service.access.public", true)
     }

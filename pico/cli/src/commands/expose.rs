@@ -137,7 +137,7 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
 /// Defines the short forms of `service.access` keys.
 fn access_flags(protocol: &str) -> Vec<Arg> {
     // The configuration explains why the flag does not open a TCP or UDP endpoint.
-    let public = flag(PUBLIC_ARG, "Allow anyone, which security level 3 otherwise refuses")
+    let public = flag(PUBLIC_ARG, "Allow anyone; an unprotected endpoint is otherwise closed")
         .hide(protocol != HTTP);
     if protocol == UDP {
         return vec![public];
@@ -427,9 +427,9 @@ Examples:
   pico http 3000 --private
   pico http 3000 --public
   pico http 3000 --name shop --basic-auth guest:s3cret
-  pico http ./public
-  pico http 3000 --request-header 'X-Api-Key: abc' --response-header 'X-Robots-Tag: noindex'
-  pico http 5173 --host-header rewrite --route /api=8000,host-header=keep";
+  pico http ./site --public
+  pico http 3000 --private --request-header 'X-Api-Key: abc' --response-header 'Vary: Cookie'
+  pico http 5173 --private --host-header rewrite --route /api=8000,host-header=keep";
 
 const SHORT_TCP_EXAMPLES: &str = "\
 Examples:
@@ -470,11 +470,11 @@ On a terminal, the agent shows a live status screen. Otherwise it prints plain l
 
 const AGENT_EXAMPLES: &str = "\
 Examples:
-  pico agent http my-endpoint 3000
-  pico agent http 3000
-  pico agent http my-endpoint 10.0.0.7:8080 --connect.url http://pico.example.com:8002
+  pico agent http my-endpoint 3000 --public
+  pico agent http 3000 --private
+  pico agent http my-endpoint 10.0.0.7:8080 --public --connect.url http://pico.example.com:8002
   pico agent start --config agent.yaml
-  pico agent http my-endpoint 3000 --json | jq .event";
+  pico agent http my-endpoint 3000 --public --json | jq .event";
 
 const TCP_EXAMPLES: &str = "\
 Examples:

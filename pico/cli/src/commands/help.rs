@@ -102,8 +102,8 @@ const GROUPS: &[(&str, &[Row])] = &[
 const UNLISTED: &[&str] = &["cluster"];
 
 const EXAMPLES: [(&str, &str); 4] = [
-    ("pico init example.com --security-level 3", "Configure, and then run pico server"),
+    ("pico init example.com", "Configure, and then run pico server"),
     ("pico invite alice", "On the server, print an invite"),
     ("pico login", "On the laptop, paste the invite"),
-    ("pico http 3000", "Expose the service at localhost:3000"),
+    ("pico http 3000 --public", "Expose localhost:3000 to anyone"),
 ];

@@ -411,13 +411,13 @@ const NON_BREAKING_SPACE_HINT: &str =
 /// The end of the man page.
 const EXAMPLES: &str = "\
 Examples:
-  pico init example.com --security-level 3 && pico server --config pico.yaml
+  pico init example.com && pico server --config pico.yaml
       Set up and run a server with automatic HTTPS
   pico invite alice
       On the server, print the line with which a user logs in
   pico login
       On the user's machine, paste that line
-  pico http 3000
+  pico http 3000 --public
       Expose the service at localhost:3000 at a URL such as https://alice-7f3k.example.com
 
 The manual is in the docs directory of the source, and in /usr/share/doc/pico-proxy on Debian.

@@ -198,7 +198,10 @@ const UNSUPPORTED_COMMANDS: &[(&str, &str)] = &[
     ("config add-connect-url", "run pico login, or pico login --url URL --token-file FILE"),
     ("config edit", "edit the file that you pass to --config, and test it with pico config check"),
     ("diagnose", "run pico doctor"),
-    ("expose|serve|share|tunnel", "run pico http 3000, or pico http ./public for a folder"),
+    (
+        "expose|serve|share|tunnel",
+        "run pico http 3000 --public, or pico http ./site --public for a folder",
+    ),
     ("list|ls|ps", "run pico status for endpoints, or pico service status for services"),
     ("log|logs", "for an installed service, run pico service logs"),
     ("restart", "for an installed service, run pico service restart"),

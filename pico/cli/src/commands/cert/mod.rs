@@ -149,7 +149,7 @@ fn next_steps(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let shell = Shell::NATIVE;
     let more = Shell::NATIVE.line_continuation();
     let agent = format!(
-        "pico agent http my-endpoint 3000 --connect.url {agents} {more}\n    \
+        "pico agent http my-endpoint 3000 --public --connect.url {agents} {more}\n    \
          --connect.tls.root-cas {ca}"
     );
     let curl = format!("{} --cacert {ca}", shell.curl());

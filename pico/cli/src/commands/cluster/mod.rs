@@ -236,7 +236,7 @@ fn print_urls(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bo
         "\nA cluster of {nodes} nodes is running behind a load balancer:\n\n  \
          clients at {proxy}\n  agents at {upstream}\n\n\
          Try it, in other terminals{of}:\n\n  \
-         pico agent http my-endpoint 3000 --connect.url {upstream}{}\n  \
+         pico agent http my-endpoint 3000 --public --connect.url {upstream}{}\n  \
          curl{} -H 'x-pico-endpoint: my-endpoint' {proxy}/\n\n{HELP}\n",
         roots(agents.1, "--connect.tls.root-cas"),
         roots(clients.1, "--cacert"),

@@ -264,7 +264,7 @@ set changes only the keys that you name, and replaces their lists. --user NAME a
 password, or reads it from standard input. A password can be a bcrypt hash.
 
 With --inherit, a rule adds to the rule for 'NAME-*' and to the server's endpoints file. That is the
-default for new rules at security levels 2 and 3. With --unset inherit, it replaces the rule for 'NAME-*'.
+default for new rules. With --unset inherit, it replaces the rule for 'NAME-*'.
 
 Examples:
   pico rule set acme-api --networks 192.0.2.0/24,198.51.100.7

@@ -32,7 +32,7 @@ pub(super) fn install(matches: &ArgMatches, pico: &Command) -> Result<(), Failur
     if is_default && command.config.is_none() {
         return Err(Refusal(format!(
             "no {FILE_NAME} is here or in {SYSTEM_DIRECTORY}; run pico init, or name a command, as \
-             in pico service install http 3000"
+             in pico service install http 3000 --public"
         ))
         .into());
     }

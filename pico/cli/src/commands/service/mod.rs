@@ -192,7 +192,7 @@ const EXAMPLES: &str = "\
 Examples:
   sudo \"$(command -v pico)\" service install
       In the directory of pico init, run the server
-  pico service install http 3000 --name shop
+  pico service install http 3000 --public --name shop
       Keep localhost:3000 online, with the current login
   pico service install --dry-run agent start --config agent.yaml
   pico service status

@@ -191,7 +191,7 @@ Examples:
   (umask 077; pico keygen > tokens.keys)
   pico server --upstream.auth.keys-file tokens.keys
   (umask 077; pico token create my-endpoint 'team-*' --keys-file tokens.keys > agent.token)
-  pico agent http my-endpoint 3000 --connect.token-file agent.token
+  pico agent http my-endpoint 3000 --public --connect.token-file agent.token
   pico token create my-endpoint --port proxy --lifetime 8h --subject anna --keys-file tokens.keys
   pico token show agent.token --keys-file tokens.keys
   pico token show ci.token --rules-file rules.yaml";

@@ -105,7 +105,7 @@ export async function endpointsView(loader, { query }) {
   const states = ["failing", "unhealthy", "slow", "ok", "idle"].map((name) => [name, name === "ok" ? "OK" : capitalized(name)]);
   const nothing = search || state || offset
     ? "No current endpoint matches."
-    : ["No agent is connected yet. To expose a service on port 3000, run ", h("code", {}, "pico agent http my-endpoint 3000"), "."];
+    : ["No agent is connected yet. To expose a service on port 3000, run ", h("code", {}, "pico agent http my-endpoint 3000 --public"), "."];
   return [
     heading("Endpoints", soft("Online, or requested in the last 5 minutes")),
     endpointTabs("endpoints", search),

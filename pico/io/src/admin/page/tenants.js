@@ -75,7 +75,7 @@ function editTenant(tenant) {
     fields: [
       !tenant && inputField("Name", { name: "name", required: true }, "Lowercase letters and digits. The tenant owns the endpoints NAME and NAME-*."),
       !tenant && choiceField("If these names are in use", "adopt", {
-        "": "Warn at security level 1, otherwise refuse",
+        "": "Do not create the tenant",
         yes: "Give them to the tenant, with their rules and domains",
       }),
       h("div", { class: "pairs" }, TENANT_LIMITS.map(limitField)),
