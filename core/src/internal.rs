@@ -78,6 +78,16 @@ pub mod client_hello {
     pub use crate::protocols::client_hello::{HELLO_MAX, ParseResult, parse};
 }
 
+/// The counters behind a node's metrics.
+pub mod counters {
+    pub use crate::basics::counters::{ByReason, Statuses};
+    pub use crate::node::model::counters::{
+        Calls, Counters, Histogram, LinkCounters, LinkState, PortCounters, Ports, Relayed,
+        Requests, Tunnels,
+    };
+    pub use crate::node::model::counts::Counts;
+}
+
 /// The digests by which nodes compare their configuration.
 pub mod digests {
     pub use crate::access::endpoints::digest::{digest, rules_digest};
@@ -180,7 +190,7 @@ pub mod proxy_protocol {
 pub mod server {
     pub use crate::access::quotas::rates::RateReceipt;
     pub use crate::node::message::{
-        EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
+        CallId, EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
     };
     pub use crate::node::model::directory_entry::DirectoryEntry;
     pub use crate::node::model::snapshot::Snapshot;
@@ -199,6 +209,10 @@ pub mod status {
     pub use crate::node::model::status::report::{
         AdminPage, ControlPlaneMetrics, HealthMetrics, Receipt, Render, StatusReport,
     };
+    pub use crate::node::model::status::{
+        GossipStatus, Listing, Metrics, NodeStatus, Paging, Query,
+    };
+    pub use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
 }
 
 /// The memory budget of a process.

@@ -286,7 +286,6 @@
 //! The source groups these modules into layers, such as `basics` and `protocols`, which are not
 //! part of their public paths.
 //!
-//! [`server`] and [`agent::Agent`] are wrappers for programs that were written for release 0.1.1.
 //! The wire protocols are specified in the repository's `spec/` directory.
 //!
 //! # The path of a request
@@ -331,10 +330,6 @@ pub mod agent;
 
 pub mod node;
 
-mod compat;
-
-pub mod server;
-
 #[doc(hidden)]
 pub mod internal;
 
@@ -349,8 +344,6 @@ pub use cluster::gossip;
 pub use interface::{event, host, log_event};
 pub use protocols::{head, http1, http2, rpc, tunnel, ws};
 
-#[doc(hidden)]
-pub use compat::prefetch;
 pub use limits::Limits;
 pub use machine::{Driver, Machine, drive};
 pub use outbox::Outbox;
@@ -359,6 +352,3 @@ pub use seed::{Rng, Seed};
 pub use time::{Instant, Monotonic};
 pub use timers::{TimerQueue, Timers};
 pub use unix_time::UnixTime;
-
-#[doc(hidden)]
-pub use compat::aliases::{Agenda, Dice, Turn, Wall, note, settle, wall};

@@ -19,17 +19,12 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::RevokedName;
-
 /// The permissions and claims of a verified token.
 #[doc(alias = "Claims", alias = "Permissions")]
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Grant {
     /// The endpoints that the token grants access to.
     pub endpoints: Vec<EndpointPattern>,
-    /// The endpoints for which the token has been revoked, although its patterns match them.
-    pub revoked: Vec<TokenName>,
     /// The token's ID (`jti` claim), which can be used to revoke it.
     pub id: Option<TokenName>,
     /// When the token was issued, in Unix seconds, or 0 if the token has no `iat` claim.
@@ -47,10 +42,15 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Returns `true` if the token grants access to `endpoint` and is not revoked for it.
+    /// Returns `true` if the token grants access to `endpoint`.
     pub fn covers(&self, endpoint: &EndpointId) -> bool {
-        let covers = self.endpoints.iter().any(|pattern| pattern.fits(endpoint));
-        covers && !self.is_revoked_for(endpoint)
+        self.endpoints.iter().any(|pattern| pattern.fits(endpoint))
+    }
+
+    /// Returns whether the token has the issuer that is reserved for tenants' credentials.
+    fn is_credential(&self) -> bool {
+        let issuer = self.subject.as_ref().and_then(|subject| subject.split_issuer().1);
+        issuer == Some(CREDENTIAL_ISSUER)
     }
 
     /// Returns `true` if the token covers `endpoint` only as a subdomain of a name that it does not
@@ -73,10 +73,6 @@ impl Grant {
     pub(crate) fn subject_namespace(&self) -> TokenName {
         let issuer = self.issuer();
         if issuer.split_issuer().0 == CREDENTIAL_ISSUER { TokenName::no_issuer() } else { issuer }
-    }
-
-    fn is_revoked_for(&self, endpoint: &EndpointId) -> bool {
-        !self.revoked.is_empty() && self.revoked.contains(&TokenName::new(endpoint.as_str()))
     }
 }
 

@@ -605,7 +605,7 @@ impl Host for AgentMachine {
         self.connection(conn)?.outbox()
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.connection(conn).map_or(0, Connection::read_capacity)
     }
 

@@ -51,8 +51,6 @@ mod tunnels;
 mod uplinks;
 
 pub use crate::access::endpoints::prefix::PathPrefix;
-#[expect(deprecated, reason = "a released path")]
-pub use crate::compat::agent::{Agent, Letter, Listener, Settings, Token};
 pub use health::options::{HealthCheck, HealthProbe};
 pub use machine::AgentMachine;
 pub use message::{BearerToken, ListenerId, Message};

@@ -1,9 +1,6 @@
 //! Identifiers for connections, streams, lookups, workers and node instances. An ID is never
 //! reused.
 
-#[doc(hidden)]
-pub use crate::compat::aliases::{AskId, Boot};
-
 /// Identifies a connection within one host (a worker or an agent).
 ///
 /// The ID consists of a serial number, which is never reused, and a slot index, under which both

@@ -45,9 +45,6 @@ pub struct Limits {
     /// Maximum number of concurrent gossip sync requests from other nodes per worker. Each can use
     /// up to 1 MiB.
     pub consults: usize,
-    /// Unused. The maximum length of an endpoint ID is always 128 bytes.
-    #[deprecated(note = "has no effect: endpoint IDs are always limited to 128 bytes")]
-    pub endpoint_bytes: usize,
     /// Maximum number of idle connections that an agent keeps open to one service.
     pub pool_idle: usize,
     /// Maximum number of concurrent registration attempts per agent worker, each counted from
@@ -124,7 +121,6 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    #[expect(deprecated, reason = "the deprecated field still needs a value")]
     fn default() -> Self {
         Self {
             head_bytes: 64 * 1024,
@@ -142,7 +138,6 @@ impl Default for Limits {
             linger_bytes: 256 * 1024,
             connections: 65_536,
             consults: 64,
-            endpoint_bytes: 128,
             pool_idle: 1024,
             dials: 256,
             head_timeout: Duration::from_secs(10),

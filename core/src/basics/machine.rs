@@ -3,9 +3,6 @@
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::{Turn, settle};
-
 /// A sans-IO state machine: it consumes timestamped inputs and produces actions.
 ///
 /// Every implementation follows three rules:

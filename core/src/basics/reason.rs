@@ -211,10 +211,6 @@ impl Codes {
     }
 }
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "a released path")]
-pub use crate::compat::aliases::ToldCodes as Told;
-
 impl Reason {
     /// All reasons, indexed by RPC code.
     pub const ALL: [Self; 48] = [

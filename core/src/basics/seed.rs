@@ -4,9 +4,6 @@
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
-#[doc(hidden)]
-pub use crate::compat::aliases::Dice;
-
 /// A 32-byte seed from which all of a state machine's randomness is derived.
 ///
 /// A machine [forks](Self::fork) a separate seed for each purpose, so that consuming an extra

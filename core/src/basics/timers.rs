@@ -5,9 +5,6 @@ use crate::basics::time::Instant;
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::Agenda;
-
 /// A small set of timers with at most one timer per key, which rules out stale timers.
 ///
 /// Setting and clearing are linear in the number of timers, which suits the few timers of one

@@ -2,9 +2,6 @@
 
 use core::fmt;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::Wall;
-
 /// Wall-clock (Unix) time with a resolution of one second.
 ///
 /// State machines receive it through [`Input::Wall`](crate::host::Input::Wall). They use it

@@ -481,8 +481,6 @@ pub enum StrandedCause {
     NoOtherNode,
     /// The agents keep reconnecting to the draining node.
     SameNode,
-    /// No agent has reached another node for some time. Not reported since version 0.1.6.
-    NoProgress,
     /// The grace period is almost over.
     GracePeriod,
 }
@@ -493,7 +491,6 @@ impl StrandedCause {
         match self {
             Self::NoOtherNode => "no_other_node",
             Self::SameNode => "same_node",
-            Self::NoProgress => "no_progress",
             Self::GracePeriod => "grace_period",
         }
     }

@@ -33,8 +33,8 @@
 //! With TLS, report each completed handshake as [`Input::Negotiated`], send `close_notify` before a
 //! FIN, and report a peer's FIN without `close_notify` as [`Input::Truncated`].
 //!
-//! Some variants keep their names from the first release: `Letter` is a message between hosts,
-//! `Note` is a log event, and `Wall` is the wall-clock time.
+//! In inputs and actions, `Letter` is a message between hosts, `Note` is a log event, and `Wall` is
+//! the wall-clock time.
 
 mod app;
 mod notice;
@@ -57,9 +57,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::log_event::LogEvent;
-
-#[doc(hidden)]
-pub use crate::compat::aliases::Wire;
 
 /// A state machine that owns connections and performs I/O through a driver.
 ///
@@ -84,22 +81,11 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     ///
     /// At 0, stop reading the socket until [`Action::Read`]. Above 0, the host accepts a read of
     /// any size up to the driver's buffer.
-    fn read_capacity(&self, conn: ConnId) -> usize {
-        self.room(conn)
-    }
-
-    /// Implements [`read_capacity`](Self::read_capacity). A host defines this method, and a driver
-    /// calls `read_capacity`.
-    fn room(&self, conn: ConnId) -> usize;
+    fn read_capacity(&self, conn: ConnId) -> usize;
 
     /// Returns the kind of socket to open for `conn`. Call this method for each [`Action::Dial`].
-    #[expect(deprecated, reason = "released hosts can override these methods")]
-    fn socket_options(&self, conn: ConnId) -> SocketOptions<'_> {
-        SocketOptions {
-            half_open: self.is_half_open(conn),
-            watch_route: self.watches_route(conn),
-            ..SocketOptions::default()
-        }
+    fn socket_options(&self, _conn: ConnId) -> SocketOptions<'_> {
+        SocketOptions::default()
     }
 
     /// Returns `true` if `conn` is waiting for the rest of a message.
@@ -199,25 +185,6 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     fn notice(&self, _notice: Notice) -> Option<Self::Letter> {
         None
     }
-
-    /// Returns the default of [`SocketOptions::half_open`].
-    #[doc(hidden)]
-    #[deprecated(note = "use `socket_options`")]
-    fn is_half_open(&self, _conn: ConnId) -> bool {
-        false
-    }
-
-    /// Returns the default of [`SocketOptions::watch_route`].
-    #[doc(hidden)]
-    #[deprecated(note = "use `socket_options`")]
-    fn watches_route(&self, _conn: ConnId) -> bool {
-        false
-    }
-
-    /// Does nothing, and is never called.
-    #[doc(hidden)]
-    #[deprecated(note = "prefetch hints have no effect")]
-    fn prefetch(&self, _conn: ConnId, _depth: usize) {}
 }
 
 /// An event that the driver reports to a [`Host`].
@@ -421,10 +388,6 @@ impl Interest {
         self.is_read_paused = capacity == 0;
     }
 }
-
-#[doc(hidden)]
-#[expect(deprecated, reason = "a released path")]
-pub use crate::compat::aliases::ToldInterest as Told;
 
 /// Queues [`Action::Close`] for a connection. `cut` indicates that unsent data is being discarded.
 ///

@@ -10,9 +10,6 @@ use crate::basics::reason::Reason;
 use crate::protocols::http1::Defect;
 use crate::routing::Target;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::{Distrust, Gone, Missing, Note, Why};
-
 /// An event that is reported to an operator or user, such as a completed request or a lost tunnel.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LogEvent {

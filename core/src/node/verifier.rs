@@ -59,10 +59,6 @@ impl Verifier {
                 self.respond(*check, Err(reason.into()));
             }
             ToVerifier::VerifyAgain => self.broadcast(&ToWorker::VerifyAgain),
-            ToVerifier::Revocations(all) => {
-                self.revocations = Arc::unwrap_or_clone(all).into();
-                self.broadcast(&ToWorker::VerifyAgain);
-            }
             ToVerifier::UpdateRevocations(update) => {
                 for change in &update.changes {
                     self.revocations.apply(change);
@@ -249,7 +245,7 @@ impl Host for Verifier {
         None
     }
 
-    fn room(&self, _conn: ConnId) -> usize {
+    fn read_capacity(&self, _conn: ConnId) -> usize {
         0
     }
 }

@@ -12,11 +12,6 @@ pub trait Protocol: Machine<Input: From<Event>> {
 
     /// Returns how many bytes the machine can accept from the connection now.
     fn read_capacity(&self) -> usize {
-        self.room()
-    }
-
-    /// Implements [`read_capacity`](Self::read_capacity). To limit reads, override this method.
-    fn room(&self) -> usize {
         READ_MAX
     }
 

@@ -112,9 +112,3 @@ pub(crate) use selector::Selector;
 pub(crate) use sessions::LoadTag;
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
 pub(crate) use tenant_filter::{PLAIN_SUFFIX, PlainNames, TenantFilter};
-
-#[doc(hidden)]
-pub use crate::compat::{aliases::Standing, routing::Change};
-
-#[doc(hidden)]
-pub use crate::compat::aliases::{Place, Tried};

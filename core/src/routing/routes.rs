@@ -87,15 +87,7 @@ impl RouteChange {
     }
 }
 
-/// An entry of the routing table.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Route {
-    pub(crate) upstreams: Arc<[Upstream]>,
-    /// The encoded key, unless it equals the ID. The released iterators return references to it.
-    pub(crate) encoded_key: Option<EndpointId>,
-}
-
-type Shard = BTreeMap<RouteKey, Route>;
+type Shard = BTreeMap<RouteKey, Arc<[Upstream]>>;
 type Group = Vec<Arc<Shard>>;
 
 /// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
@@ -159,18 +151,13 @@ impl Routes {
     pub fn upstreams(&self, key: &RouteKey) -> &[Upstream] {
         let (group, shard) = shard_of(&key.encode());
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
-        let route = shard.expect("group and shard indexes are less than FAN").get(key);
-        route.map_or(&[], |route| &route.upstreams)
+        let upstreams = shard.expect("group and shard indexes are less than FAN").get(key);
+        upstreams.map_or(&[], |upstreams| upstreams)
     }
 
     /// Iterates over all endpoints and their upstreams. The order is deterministic, but not sorted.
     pub fn entries(&self) -> impl Iterator<Item = (&RouteKey, &[Upstream])> {
-        self.raw_entries().map(|(key, route)| (key, &*route.upstreams))
-    }
-
-    /// Iterates over all entries as they are stored.
-    pub(crate) fn raw_entries(&self) -> impl Iterator<Item = (&RouteKey, &Route)> {
-        self.shards().flat_map(|shard| shard.iter())
+        self.shards().flat_map(|shard| shard.iter()).map(|(key, upstreams)| (key, &**upstreams))
     }
 
     /// Iterates over the endpoint IDs that start with `prefix`, without a scan of the others.
@@ -187,25 +174,25 @@ impl Routes {
         })
     }
 
-    /// Iterates in order over the entries whose keys sort after `after`.
-    pub(crate) fn entries_after<'a>(
+    /// Iterates in order over the keys that sort after `after`.
+    pub fn keys_after<'a>(
         &'a self,
         after: Option<&RouteKey>,
-    ) -> impl Iterator<Item = (&'a RouteKey, &'a Route)> + use<'a> {
+    ) -> impl Iterator<Item = &'a RouteKey> + use<'a> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut heads = BTreeMap::new();
         for shard in self.shards() {
             let mut rest = shard.range::<RouteKey, _>((from, Bound::Unbounded));
-            if let Some((key, route)) = rest.next() {
-                heads.insert(key, (route, rest));
+            if let Some((key, _)) = rest.next() {
+                heads.insert(key, rest);
             }
         }
         core::iter::from_fn(move || {
-            let (key, (route, mut rest)) = heads.pop_first()?;
-            if let Some((next, other)) = rest.next() {
-                heads.insert(next, (other, rest));
+            let (key, mut rest) = heads.pop_first()?;
+            if let Some((next, _)) = rest.next() {
+                heads.insert(next, rest);
             }
-            Some((key, route))
+            Some(key)
         })
     }
 
@@ -225,8 +212,7 @@ impl Routes {
         let others = self.upstreams(key).iter().copied().filter(|held| held.place != target);
         let upstreams: Arc<[_]> =
             others.chain(weight.map(|weight| Upstream { place: target, weight })).collect();
-        let encoded = key.encode();
-        let (group, shard) = shard_of(&encoded);
+        let (group, shard) = shard_of(&key.encode());
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
@@ -234,8 +220,7 @@ impl Routes {
         if upstreams.is_empty() {
             shard.remove(key);
         } else {
-            let encoded = if *encoded == key.id { None } else { Some(encoded.into_owned()) };
-            shard.insert(key.clone(), Route { upstreams, encoded_key: encoded });
+            shard.insert(key.clone(), upstreams);
         }
         self.endpoint_count += shard.len();
     }

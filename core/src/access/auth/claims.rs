@@ -75,7 +75,6 @@ impl TokenClaims {
         }
         let grant = Grant {
             endpoints: self.endpoints.clone(),
-            revoked: Vec::new(),
             id: self.id.as_deref().map(TokenName::new),
             issued,
             subject: Some(subject),

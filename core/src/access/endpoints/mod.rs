@@ -30,5 +30,3 @@ pub(crate) use rule::{RuleRejection, basic_challenge};
 pub use rules::Rules;
 pub use users::Users;
 pub(crate) use users::{Lookup, basic_credentials, look_up};
-
-pub use crate::compat::rules::{Access, EndpointRule, EndpointRules};

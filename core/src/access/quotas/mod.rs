@@ -10,7 +10,6 @@ mod limit;
 mod message;
 pub(crate) mod rates;
 
-pub use crate::compat::quotas::{Exceeded, Ruling, Usage};
 pub(crate) use holdings::Holdings;
 pub(crate) use limit::{Limit, LimitExceeded, RateKey, TenantLimit};
 pub(crate) use message::{QuotaDecision, QuotaRequest};

@@ -233,7 +233,7 @@ impl Host for Forwarder {
         self.session(conn)?.outbox_and_read_capacity(conn).map(|(outbox, _)| outbox)
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.session(conn)
             .and_then(|session| session.outbox_and_read_capacity(conn))
             .map_or(0, |(_, capacity)| capacity)

@@ -140,6 +140,3 @@ pub use self::{
     machine::HEALTH_MAX,
     member::{METADATA_PROGRAM, Rank},
 };
-
-#[doc(hidden)]
-pub use crate::compat::aliases::{Held, Missed, NOTE_PROGRAM, NoKey, Pace, Ring};

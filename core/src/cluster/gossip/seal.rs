@@ -11,9 +11,6 @@ use crate::basics::seed::Seed;
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 
-#[doc(hidden)]
-pub use crate::compat::aliases::Unopened;
-
 /// The number of bytes that encryption adds to a datagram.
 pub const OVERHEAD: usize = 2 + NONCE_PREFIX_BYTES + NONCE_COUNTER_BYTES + TAG_BYTES;
 

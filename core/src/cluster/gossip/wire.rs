@@ -14,9 +14,6 @@ use crate::basics::varint::{self, Cursor};
 use crate::routing::EndpointId;
 use bytes::{BufMut as _, BytesMut};
 
-#[doc(hidden)]
-pub use crate::compat::aliases::GossipStanding as Standing;
-
 /// The error returned when a node ID or a gossip message cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed gossip data")]

@@ -348,7 +348,7 @@ impl<A: App> Host for A {
         self.io().conns.get(conn).map(|held| held.machine.outbox())
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.room_for(conn)
     }
 }

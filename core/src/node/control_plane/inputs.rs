@@ -95,8 +95,6 @@ impl ControlPlane {
             }
             ToControlPlane::Certificates(update) => self.on_certificate_update(update),
             ToControlPlane::DomainLookedUp(id, answer) => self.on_domain_lookup(id, &answer),
-            // Programs that use the released API send the same rules once per worker.
-            ToControlPlane::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
             ToControlPlane::Rules(rules) => self.set_file_rules(rules),
             ToControlPlane::SeedRoute { advertised, source } => {
                 self.diagnostics.set_seed_route(advertised, source);

@@ -135,11 +135,6 @@ impl ControlPlane {
     /// Fails if the configuration cannot work, or would expose the gossip port.
     pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Result<Self, ConfigError> {
         config.validate()?;
-        Ok(Self::new_unchecked(now, config, seed))
-    }
-
-    /// Creates the control plane for the released constructors, which cannot fail.
-    pub(crate) fn new_unchecked(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
         let shared = config.to_shared();
         let options = records_options(config);
         let mut records = records::Machine::new(options);
@@ -178,10 +173,7 @@ impl ControlPlane {
             node.restore(now, stored);
         }
         node.resume_single_server(now);
-        if config.gossip.is_none() {
-            node.mark_ready();
-        }
-        node
+        Ok(node)
     }
 
     /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
@@ -353,7 +345,7 @@ impl Host for ControlPlane {
         self.membership.outbox(conn)
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.membership.read_capacity(conn)
     }
 

@@ -376,8 +376,6 @@ pub enum ToWorker {
     VerifyAgain,
     /// Report the credentials that are in use.
     SurveyCredentials,
-    /// A token revocation to enforce.
-    Revoked(Revocation),
     /// Changes to the revocations, which the verifier has already applied. The worker responds with
     /// [`ToControlPlane::Enforced`].
     UpdateRevocations(Arc<Update>),
@@ -449,8 +447,6 @@ pub enum ToVerifier {
     TokenChecked(Box<TokenCheck>, Result<Box<TokenClaims>, Reason>),
     /// Keys or rules may have changed.
     VerifyAgain,
-    /// The complete set of revocations.
-    Revocations(Arc<BTreeSet<Revocation>>),
     /// Changes to the revocations. The verifier forwards them to the workers, so that they arrive
     /// after all results that are based on the earlier revocations.
     UpdateRevocations(Arc<Update>),

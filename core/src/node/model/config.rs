@@ -300,7 +300,7 @@ impl NodeConfig {
             build_info: BuildInfo::default(),
             management: false,
             history: None,
-            renderer: Renderer::Legacy(None),
+            renderer: Renderer::default(),
             error_page: ErrorPage::default(),
             listed_proxies: NetworkSet::default(),
             login: None,

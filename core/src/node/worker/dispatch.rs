@@ -249,9 +249,6 @@ impl Worker {
             ToWorker::Disconnect(endpoint) => {
                 self.conns.disconnect_agents(&self.io, |agent| agent.is_registered_for(&endpoint));
             }
-            ToWorker::Revoked(revocation) => {
-                self.with_authorizer(|authorizer, cx| authorizer.enforce(cx, &revocation));
-            }
             ToWorker::UpdateRevocations(update) => {
                 self.with_authorizer(|authorizer, cx| authorizer.update_revocations(cx, &update));
             }

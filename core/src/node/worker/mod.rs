@@ -124,16 +124,6 @@ impl Worker {
     /// Panics if `id` is not in that range. The control plane would never address such a worker.
     pub fn new(now: Instant, id: WorkerId, config: &NodeConfig, seed: &Seed) -> Self {
         assert!(id.0 < config.workers, "the worker's ID must be less than NodeConfig::workers");
-        Self::new_unchecked(now, id, config, seed)
-    }
-
-    /// Creates a worker for the released constructor, which lacks the number of workers.
-    pub(crate) fn new_unchecked(
-        now: Instant,
-        id: WorkerId,
-        config: &NodeConfig,
-        seed: &Seed,
-    ) -> Self {
         let awaits_rules = config.starts_single() && config.starts_pending();
         let io = Io::new(now, id, config, seed);
         Self {
@@ -314,7 +304,7 @@ impl Host for Worker {
         self.conns.get(conn)?.connection().outbox()
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.conns.get(conn).map_or(0, Entry::read_capacity)
     }
 

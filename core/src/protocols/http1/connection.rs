@@ -165,7 +165,7 @@ macro_rules! impl_protocol {
                 self.outbox()
             }
 
-            fn room(&self) -> usize {
+            fn read_capacity(&self) -> usize {
                 self.read_capacity()
             }
 

@@ -90,9 +90,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::Word;
-
 /// The local side's role. The dialer uses odd stream IDs, and the acceptor uses even ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {

@@ -10,13 +10,6 @@ pub(crate) mod stage;
 
 pub use handshake::{ClientHandshake, HandshakeEvent, Refusal};
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "a released path")]
-pub use crate::compat::aliases::Shake;
-
-#[doc(hidden)]
-pub use crate::compat::aliases::Shaken;
-
 use self::send_budget::{BUDGET_DEFAULT, SendBudget};
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;

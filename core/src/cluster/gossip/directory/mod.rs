@@ -22,9 +22,6 @@ pub use ring::RingLimits;
 
 use crate::routing::EndpointId;
 
-#[doc(hidden)]
-pub use crate::compat::aliases::Own;
-
 /// A change to the directory: the new weight with which a member serves an endpoint.
 ///
 /// An op holds an absolute value rather than a delta. Applying it twice, or to a newer state, is

@@ -179,7 +179,7 @@ impl NodeView<'_> {
         let row = |key| self.endpoint_row(key).0;
         let cursor = |row: &EndpointEntry| row.endpoint.encode().to_string();
         if tenant.is_all() {
-            let rows = self.routes.entries_after(after.as_ref()).map(|(key, _)| row(key));
+            let rows = self.routes.keys_after(after.as_ref()).map(row);
             return listing(self.routes.len(), rows, paging.limit, cursor);
         }
         // Sorting a tenant's endpoints is much cheaper than visiting all endpoints in order.

@@ -1,26 +1,23 @@
 //! The function with which the driver formats the admin port's pages.
 
-use super::Write;
 use super::report::{AdminPage, Render};
 use crate::basics::reason::Reason;
 use crate::proxy::local_response::{self, Reply};
 
-/// The function that formats pages and reports.
-#[derive(Clone, Copy, Debug)]
-pub enum Renderer {
-    /// A function that receives complete reports.
-    Detailed(Render),
-    /// The [`Settings::write`](crate::server::Settings::write) of the released worker, which
-    /// receives only the released fields.
-    Legacy(Option<Write>),
-}
+/// The function that formats pages and reports. With the default, their routes return 404.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Renderer(Option<Render>);
 
 impl Renderer {
+    /// Creates a renderer that calls `render`.
+    pub const fn new(render: Render) -> Self {
+        Self(Some(render))
+    }
+
     pub(in crate::node) fn render_page(self, page: AdminPage<'_>) -> Reply {
-        match self {
-            Self::Detailed(render) => local_response::admin_page(&render(page)),
-            Self::Legacy(Some(write)) => local_response::admin_page(&page.render_released(write)),
-            Self::Legacy(None) => local_response::error_response(Reason::NotFound, ""),
+        match self.0 {
+            Some(render) => local_response::admin_page(&render(page)),
+            None => local_response::error_response(Reason::NotFound, ""),
         }
     }
 }

@@ -51,7 +51,7 @@ impl Authorizer {
     }
 
     /// Closes the tunnels and aborts the calls that a revocation applies to.
-    pub(in crate::node::worker) fn enforce(&mut self, cx: &mut Context<'_>, new: &Revocation) {
+    fn enforce(&mut self, cx: &mut Context<'_>, new: &Revocation) {
         let extended = self.future_dated_tokens.extend_revocation(new);
         if new.of == Revoked::Endpoint
             || new.of == Revoked::Subject && cx.io.snapshot.login.is_some()
