@@ -4,10 +4,10 @@
 //! whose transport identifies the service and whose address is that of the client. The service sees
 //! that address as its peer, so a connection carries the calls of only one client address.
 
+use super::calls::client_ip;
 use crate::basics::prelude::*;
 use crate::interface::host::Transport;
-use crate::protocols::head::{RequestHead, parse_forwarded_ip};
-use crate::protocols::http1::rules;
+use crate::protocols::head::RequestHead;
 use crate::protocols::tcp;
 use core::net::{Ipv4Addr, SocketAddr};
 
@@ -39,11 +39,7 @@ pub(super) fn client_address(head: &RequestHead) -> SocketAddr {
     if tcp::call::is_tcp_or_udp_request(head) {
         return tcp::call::parse_addresses(head).source;
     }
-    // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
-    let last_hop =
-        || head.fields.all("x-forwarded-for").last()?.rsplit(|byte| *byte == b',').next();
-    let client = head.fields.get(rules::CLIENT_IP_HEADER).or_else(last_hop);
-    let ip = client.and_then(|text| parse_forwarded_ip(text.trim_ascii()));
+    let ip = client_ip(&head.fields);
     SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0)
 }
 

@@ -75,8 +75,6 @@ pub(super) enum Timer {
     LinkExpiry,
     /// The end of the wait for the public URL of a listener's private link.
     LinkUrlWait(ListenerKey),
-    /// The longest wait of an early response for the rest of its request.
-    DeferredEnd(CallId),
     /// The rate limit allows the next batch for the inspector.
     CaptureBatch,
     /// The timeout of a replay.

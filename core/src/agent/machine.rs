@@ -491,7 +491,6 @@ impl AgentMachine {
             }
             Timer::LinkUrlWait(key) => self.tunnels.on_link_url_timeout(io, key),
             Timer::LinkExpiry => self.expire_private_links(),
-            Timer::DeferredEnd(call) => self.with_call_context(|_, cx| cx.tick_deferred_end(call)),
             // Every step ends by sending the batch if it is due.
             Timer::CaptureBatch => {}
             Timer::Replay(call) => {

@@ -261,6 +261,13 @@ pub enum LogEvent {
         /// The address of the other process.
         peer: SocketAddr,
     },
+    /// Another node is older than 0.1.6, and is not admitted to the cluster.
+    OutdatedNodeRefused {
+        /// The node's name.
+        node: String,
+        /// The node's gossip address.
+        addr: SocketAddr,
+    },
     /// A peer failed authentication with the cluster keys.
     Untrusted {
         /// The peer's address, which may be spoofed.
@@ -324,6 +331,9 @@ pub enum JoinError {
          (8004 by default), and that cluster.keys and cluster.name match"
     )]
     Other,
+    /// The seed address belongs to a node that is too old to be a member.
+    #[error("the node at this address is older than 0.1.6; upgrade it to 0.1.6 first")]
+    Outdated,
     /// The seed address is this node's own address.
     #[error("this is the node's own address")]
     Oneself,

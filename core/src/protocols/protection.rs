@@ -266,8 +266,11 @@ pub const DISPLACED: &str = "displaced";
 pub const NAME_IN_USE: &str = "name_in_use";
 /// The code with which an agent gives up because one of its restrictions is empty or misspelled.
 pub const SETTING_IGNORED: &str = "setting_ignored";
-/// The handshake header with which a node announces a security level above 1.
+/// A header in the handshakes of tunnels and links. Without it, agents of 0.1.6 would serve despite
+/// an empty password setting, and nodes of 0.1.6 would refuse forwarded calls.
 pub(crate) const SECURITY_LEVEL_HEADER: &str = "x-pico-security-level";
+/// The value of that header.
+pub(crate) const SECURITY_LEVEL: &[u8] = b"3";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
 pub(crate) const REPORTED_NODES_MAX: usize = 32;
 

@@ -1,7 +1,6 @@
 //! Revocation of tokens and tunnels by an operator (`spec/tokens.md`).
 //!
-//! A revocation is encoded as the key of its replicated record. Older nodes receive it as an
-//! [`entry`](Revocation::entry) in a gossip directory.
+//! A revocation is encoded as the key of its replicated record.
 
 use super::Grant;
 use crate::basics::prelude::*;
@@ -37,7 +36,7 @@ pub enum Revoked {
     Tunnels,
 }
 
-/// A token ID, subject or endpoint, encoded to fit in a gossip directory entry.
+/// A token ID, subject or endpoint, encoded to fit in a revocation's key.
 ///
 /// Bytes other than lowercase letters, digits, `-`, `.` and `_` are escaped as `~` and two hex
 /// digits. If the result is too long, its tail is replaced with a hash. The hash does not need to
@@ -48,25 +47,10 @@ pub enum Revoked {
 pub struct TokenName(Arc<str>);
 
 impl Revocation {
-    /// Encodes the revocation as a gossip directory entry.
-    ///
-    /// An entry has no issuer. The entry of a revocation that is limited to one issuer is a
-    /// stand-in, which applies to all issuers and does not expire.
-    pub fn entry(&self) -> EndpointId {
-        let (name, issuer) = self.name.split_issuer();
-        let text =
-            self.encode(if issuer.is_some() { PLACEHOLDER_EXPIRY } else { self.until }, name);
-        EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
-    }
-
     /// Encodes the revocation with its issuer, for records, files and page cursors.
-    #[doc(hidden)]
     pub fn key(&self) -> String {
-        self.encode(self.until, &self.name.0)
-    }
-
-    fn encode(&self, until: u32, name: &str) -> String {
-        format!("{PREFIX}{}.{:08x}.{until:08x}.{name}", char::from(self.of.code_letter()), self.at)
+        let Self { of, name, at, until } = self;
+        format!("{PREFIX}{}.{at:08x}.{until:08x}.{}", char::from(of.code_letter()), name.0)
     }
 
     /// Decodes the result of [`key`](Self::key).
@@ -84,8 +68,7 @@ impl Revocation {
 
     /// Creates a revocation that starts at `at` and lasts for `seconds`.
     pub(crate) fn with_duration(of: Revoked, name: TokenName, at: u32, seconds: u32) -> Self {
-        let until = at.saturating_add(seconds);
-        Self { of, name, at, until: if until == PLACEHOLDER_EXPIRY { u32::MAX } else { until } }
+        Self { of, name, at, until: at.saturating_add(seconds) }
     }
 
     /// Returns when the revocation stops applying, in Unix seconds. One of ten years or more is
@@ -103,11 +86,6 @@ impl Revocation {
         let name =
             if self.of == Revoked::Subject { self.name.normalized() } else { self.name.clone() };
         Self { name, ..*self }
-    }
-
-    /// Returns whether this was decoded from the entry of a revocation that has an issuer.
-    pub(crate) const fn is_placeholder(&self) -> bool {
-        self.until == PLACEHOLDER_EXPIRY
     }
 
     /// Returns the range that holds all revocations of exactly this kind and name.
@@ -151,8 +129,8 @@ impl Revocation {
         grant.issued <= u64::from(self.at)
     }
 
-    /// Decodes a gossip directory entry. Returns `None` if the entry is not a revocation.
-    pub fn read(entry: &EndpointId) -> Option<Self> {
+    /// Decodes a key without its issuer.
+    fn read(entry: &EndpointId) -> Option<Self> {
         let mut parts = entry.as_str().strip_prefix(PREFIX)?.splitn(4, '.');
         let letter = parts.next()?.as_bytes();
         let of = Revoked::ALL.into_iter().find(|of| letter == [of.code_letter()])?;
@@ -287,17 +265,14 @@ impl TokenName {
     }
 }
 
-/// The prefix that marks an entry in a node's gossiped endpoint list as a revocation rather than an
-/// endpoint.
+/// The start of every key.
 const PREFIX: &str = "~.";
 /// The separator between a name and its issuer. Encoded names never contain it.
 const ISSUER_SEPARATOR: char = '@';
-/// The expiry time that marks an entry as a stand-in. Older nodes republish it unchanged.
-const PLACEHOLDER_EXPIRY: u32 = u32::MAX - 1;
 /// The duration from which a revocation is permanent, in seconds.
 pub const PERMANENT_SECONDS: u32 = 10 * 365 * 24 * 60 * 60;
-/// The maximum length of an encoded name. Revocations are gossiped as endpoint IDs, so the whole
-/// entry must fit in an ID's 128 bytes.
+/// The maximum length of an encoded name. A key without its issuer has the syntax of an endpoint
+/// ID, and so at most 128 bytes.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);
 
 #[cfg(test)]
@@ -311,27 +286,25 @@ mod tests {
     }
 
     #[test]
-    fn revocation_round_trips_through_its_gossip_entry() {
+    fn revocation_round_trips_through_its_key() {
         let revocation = said("system:serviceaccount:Shop:ci");
         let entry = "~.s.694a5880.f4865700.system~3aserviceaccount~3a~53hop~3aci";
-        assert_eq!(revocation.entry().as_str(), entry);
-        assert_eq!(Revocation::read(&revocation.entry()), Some(revocation.clone()));
+        assert_eq!(revocation.key(), entry);
+        assert_eq!(Revocation::from_key(entry.as_bytes()), Some(revocation.clone()));
         assert_eq!(revocation.name.text(), "system:serviceaccount:Shop:ci");
         for of in Revoked::ALL {
             let one = Revocation { of, ..revocation.clone() };
-            assert_eq!(Revocation::read(&one.entry()), Some(one));
+            assert_eq!(Revocation::from_key(one.key().as_bytes()), Some(one));
         }
     }
 
     #[test]
-    fn record_key_keeps_the_issuer_but_the_gossip_entry_covers_all_issuers() {
+    fn key_keeps_the_issuer() {
         let mut scoped = said("ci@x");
         scoped.name = scoped.name.with_issuer(&TokenName::new("https://a"));
         assert_eq!(scoped.key(), "~.s.694a5880.f4865700.ci~40x@https~3a~2f~2fa");
         assert_eq!(Revocation::from_key(scoped.key().as_bytes()), Some(scoped.clone()));
         assert_eq!(scoped.name.text(), "ci@x of https://a");
-        let stand_in = Revocation::read(&scoped.entry()).unwrap();
-        assert!(stand_in.is_placeholder() && stand_in.name == said("ci@x").name);
         for key in ["~.s.00000001.00000002.a@", "~.e.00000001.00000002.a@b", "a@b"] {
             assert_eq!(Revocation::from_key(key.as_bytes()), None, "{key}");
         }
@@ -343,14 +316,14 @@ mod tests {
             let one = said(&name);
             let other = said(&(name.clone() + "y"));
             assert_ne!(one, other);
-            assert_eq!(Revocation::read(&one.entry()), Some(one.clone()), "{}", one.entry());
+            assert_eq!(Revocation::from_key(one.key().as_bytes()), Some(one.clone()));
             let text = one.name.text();
             assert!(name.starts_with(text.trim_end_matches(['…', '\u{fffd}'])), "{text}");
         }
     }
 
     #[test]
-    fn other_gossip_entries_do_not_parse_as_revocations() {
+    fn other_texts_do_not_parse_as_revocations() {
         for entry in [
             "shop",
             "~.",

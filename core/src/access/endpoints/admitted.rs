@@ -19,8 +19,6 @@ use http::Method;
 pub(crate) struct AdmittedRequest {
     /// The client's address, if it is known.
     client: Option<IpAddr>,
-    /// Further addresses that may be the client's, behind a node of version 0.1.0.
-    other_clients: Vec<Option<IpAddr>>,
     /// The method and the path. TCP connections and UDP flows have neither.
     http: Option<(Method, Path)>,
     pub(crate) proof: Option<Box<Proof>>,
@@ -83,14 +81,9 @@ impl AdmittedRequest {
 
     /// Records a request whose target has not been rewritten yet.
     #[inline]
-    pub(crate) fn new(
-        head: &RequestHead,
-        is_tcp: bool,
-        mut clients: impl Iterator<Item = Option<IpAddr>>,
-    ) -> Self {
+    pub(crate) fn new(head: &RequestHead, is_tcp: bool, client: Option<IpAddr>) -> Self {
         Self {
-            client: clients.next().flatten(),
-            other_clients: clients.collect(),
+            client,
             http: (!is_tcp).then(|| (head.method.clone(), Path::new(head.target()))),
             proof: None,
             needs_declaration: false,
@@ -115,9 +108,7 @@ impl AdmittedRequest {
             return Err(Withdrawal::Grant);
         }
         let Some(rule) = rule else { return cx.check_token() };
-        for client in core::iter::once(&self.client).chain(&self.other_clients) {
-            rule.check_client_address(*client)?;
-        }
+        rule.check_client_address(self.client)?;
         if let Some(head) = head {
             if let Some(Proof::Preflight(announced)) = self.proof.as_deref()
                 && rule.admits_preflight(&head)

@@ -428,14 +428,6 @@ impl<'a> EffectiveRule<'a> {
         self.applied_layers().any(|layer| !layer.is_from_file() && layer.rule.endpoint == *pattern)
     }
 
-    /// Returns whether the result depends on the key `inherit`, which version 0.1.4 does not know.
-    pub(crate) fn depends_on_inherit(&self) -> bool {
-        self.layers().any(|Layer { rule, role, .. }| {
-            rule.inheritance == Inheritance::Stated
-                && (*role != Role::Replaced || !rule.deny_networks.is_empty())
-        })
-    }
-
     /// Returns whether a node below security level 3 would apply fewer of these rules.
     pub(crate) fn depends_on_level(&self) -> bool {
         let layers = self.applied_layers();

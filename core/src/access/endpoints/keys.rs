@@ -200,7 +200,7 @@ pub const KEYS: &[Key] = &[
     Key {
         name: "protected-paths",
         help: "Require the password, login or allowlist only for these paths, such as '/admin/*'",
-        since_version: LEVEL_THREE_SINCE,
+        since_version: [0, 1, 6],
         agent: Some(AgentKey {
             effect: Effect::ExemptsRequests,
             help: "Require the password, login, link or allowlist only for these paths, such as \
@@ -228,16 +228,11 @@ pub const KEYS: &[Key] = &[
     Key {
         name: "inherit",
         help: "Also apply the wider rule, instead of replacing it",
-        since_version: INHERIT_SINCE,
+        since_version: [0, 1, 5],
         agent: None,
         field: Field::Switch(|keys| &mut keys.inherit),
     },
 ];
-
-/// The first version with the key `inherit`, and with security levels.
-pub(crate) const INHERIT_SINCE: [u32; 3] = [0, 1, 5];
-/// The first version with security level 3, and with the key `protected-paths`.
-pub(crate) const LEVEL_THREE_SINCE: [u32; 3] = [0, 1, 6];
 
 impl RuleKeys {
     /// Returns the keys of a rule that admits nobody.
@@ -273,7 +268,7 @@ impl RuleKeys {
             closed.inherit |= version.inherit;
             denied.extend(&version.deny_networks);
         }
-        // Without `inherit`, the result must equal the one that version 0.1.4 computes.
+        // Without `inherit`, the result replaces a wider denylist, as each of the versions does.
         if closed.inherit {
             let valid = denied.into_iter().filter(|text| values::parse_network(text).is_ok());
             closed.deny_networks = valid.cloned().collect();

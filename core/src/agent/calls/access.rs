@@ -44,10 +44,9 @@ impl Denial {
         let rule = listener.access_rule.as_deref()?;
         let key = match self {
             Self::Rule((Reason::Forbidden, _)) => {
-                let mut clients = client_addresses(&head.fields);
-                rule.address_key(
-                    clients.find(|client| rule.check_client_address(*client).is_err())?,
-                )
+                let client = client_ip(&head.fields);
+                rule.check_client_address(client).err()?;
+                rule.address_key(client)
             }
             Self::Rule((Reason::NotFound, _)) => "paths",
             Self::Rule((Reason::MethodNotAllowed, _)) => "methods",
@@ -96,9 +95,10 @@ pub(super) fn admit(
     let presented = rule.private_link().map(|link| (link, link::take_secrets(link, head)));
     let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
     let is_unprotected = rule.protected_paths.excludes(head) && !is_tcp();
-    client_addresses(&head.fields)
-        .filter(|client| !is_unprotected || rule.denies_address(*client))
-        .try_for_each(|client| rule.check_client_address(client))?;
+    let client = client_ip(&head.fields);
+    if !is_unprotected || rule.denies_address(client) {
+        rule.check_client_address(client)?;
+    }
     let is_public = is_unprotected || rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
     if let Some((link, PresentedSecret::Key(has_key))) = presented {
@@ -196,17 +196,11 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
     Err(Denial::Reply(Box::new(reply), Some(reason)))
 }
 
-/// Returns the possible client addresses of a request, all of which must be allowed.
-///
-/// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
-/// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
-pub(super) fn client_addresses(fields: &Fields) -> impl Iterator<Item = Option<IpAddr>> {
-    let reported = fields.get(rules::CLIENT_IP_HEADER);
-    let lines = fields.all("x-forwarded-for").take_while(move |_| reported.is_none());
-    let mut forwarded = lines.flat_map(|line| line.split(|byte| *byte == b','));
-    // Without either header, the only address is unknown.
-    let first = reported.or_else(|| forwarded.next()).unwrap_or_default();
-    core::iter::once(first).chain(forwarded).map(|text| parse_forwarded_ip(text.trim_ascii()))
+/// Returns the address of a request's client, unless the entry node does not know it.
+pub(in crate::agent) fn client_ip(fields: &Fields) -> Option<IpAddr> {
+    // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
+    let last_hop = || fields.all("x-forwarded-for").last()?.rsplit(|byte| *byte == b',').next();
+    parse_forwarded_ip(fields.get(rules::CLIENT_IP_HEADER).or_else(last_hop)?.trim_ascii())
 }
 
 /// Creates the error response to a denied request.

@@ -26,7 +26,7 @@ use crate::interface::log_event::describe_refusal;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::checked;
 use crate::protocols::head::{RequestHead, to_string_lossy};
-use crate::protocols::http1::{framing, rules};
+use crate::protocols::http1::framing;
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tcp::call::TransportProtocol;
@@ -59,15 +59,13 @@ impl CallContext<'_> {
             == listener.tcp.map(TcpOptions::transport)
             && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::protocols::resume::is_resume_attempt(&head);
-        let defers_end = !end && head.fields.get(rules::DUPLEX_HEADER).is_none();
         let needs_declaration = checked::read(&head.fields) == Some(false);
         let allowed =
             access::admit_call(listener, needs_declaration, &mut head, end, self.io.unix_time());
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
         let routed = selected.map_err(|why| Denial::Rule((why, None)));
         let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));
-        let mut admitted =
-            AdmittedRequest::new(&head, is_tcp, access::client_addresses(&head.fields));
+        let mut admitted = AdmittedRequest::new(&head, is_tcp, access::client_ip(&head.fields));
         admitted.needs_declaration = needs_declaration;
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
         let route =
@@ -125,8 +123,6 @@ impl CallContext<'_> {
             kind: CallKind::Request,
             mismatch_detector,
             has_forwarded_continue: false,
-            defers_end,
-            deferred_end: None,
             host_rewrite,
             prefix_rewrite: stripped,
             log_record,

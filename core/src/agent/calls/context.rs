@@ -1,7 +1,7 @@
 //! The interface of calls to the server, and the end of a call.
 
 use super::{Call, CallId, Calls};
-use crate::agent::io::{Io, Timer};
+use crate::agent::io::Io;
 use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
@@ -82,7 +82,6 @@ impl<'a> CallContext<'a> {
             .get_mut(id)
             .is_some_and(|call| call.response_progress == ResponseProgress::Ended)
         {
-            self.send_deferred_end(id);
             self.send_to_server(id, STOP_SENDING);
             self.finish(id, None);
         }
@@ -97,9 +96,6 @@ impl<'a> CallContext<'a> {
         detach: impl FnOnce(&mut Self, Route, Reason),
     ) {
         let Some(mut call) = self.calls.remove(id) else { return };
-        if call.deferred_end.is_some() {
-            self.io.timers.forget(Timer::DeferredEnd(id));
-        }
         let tunnel = call.tunnel.and_then(|conn| self.uplinks.tunnel(conn));
         let is_open = tunnel.is_some_and(tunnel::Machine::is_open);
         let is_waiting =
@@ -117,7 +113,6 @@ impl<'a> CallContext<'a> {
 
     /// Removes a finished call and emits its access log event.
     pub(crate) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
-        self.send_deferred_end(id);
         if let Some(mut call) = self.calls.remove(id) {
             self.calls.record_outcome(self.io, id, &mut call, reason);
             self.emit_access_log(call.log_record, call.route.listener, reason);

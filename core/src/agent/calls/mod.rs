@@ -6,7 +6,6 @@
 mod access;
 mod admission;
 mod context;
-mod deferred_end;
 mod diagnosis;
 mod heads;
 mod host_rewrite;
@@ -41,7 +40,7 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
 use crate::proxy::call::{BUSY_THRESHOLD_BYTES, Record, ResponseProgress};
 use crate::proxy::drain::{CallKind, OpenCall};
-use deferred_end::DeferredEnd;
+pub(super) use access::client_ip;
 use diagnosis::MismatchDetector;
 use host_rewrite::HostRewrite;
 use prefix_rewrite::PrefixRewrite;
@@ -113,9 +112,6 @@ pub(super) struct Call {
     mismatch_detector: MismatchDetector,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     has_forwarded_continue: bool,
-    /// Whether the end of the response must wait for the end of the request.
-    defers_end: bool,
-    deferred_end: Option<Box<DeferredEnd>>,
     /// How the request's `Host` header was rewritten, so that URLs and cookies in the response
     /// headers can be translated back.
     host_rewrite: Option<Box<HostRewrite>>,
@@ -232,9 +228,6 @@ impl Calls {
         }
         let count = bytes.len();
         self.busy_tunnels.extend(call.count_body_bytes(count));
-        if let Some(end) = &mut call.deferred_end {
-            end.on_received(io.now(), count, &io.limits);
-        }
         if let Some(record) = call.log_record.as_mut().filter(|_| !call.is_resumable) {
             record.bytes_in = record.bytes_in.saturating_add(to_u64(count));
         }
@@ -321,13 +314,6 @@ impl Call {
     /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_finished(&self) -> bool {
         self.response_progress == ResponseProgress::Ended && self.request.is_complete()
-    }
-
-    /// Returns `true` if the end of the response cannot be sent yet.
-    fn must_defer_end(&self) -> bool {
-        self.defers_end
-            && self.response_progress == ResponseProgress::HeadersSent
-            && !self.request.is_complete()
     }
 
     /// Counts transferred body bytes, and returns the call's tunnel after every

@@ -1,7 +1,7 @@
 //! The forwarding of a service's response to the server.
 
 use super::CallContext;
-use super::{CallId, DeferredEnd, link};
+use super::{CallId, link};
 use crate::access::caching::disable_shared_caching;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::admitted::Proof;
@@ -99,10 +99,6 @@ impl CallContext<'_> {
             }
             Some(Proof::Password(_) | Proof::User(_)) | None => {}
         }
-        call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
-        if end && call.must_defer_end() {
-            return self.defer_end(id, StreamEvent::Response { head, end });
-        }
         self.send_headers(id, StreamEvent::Response { head, end });
         end && self.end_response(id)
     }
@@ -141,10 +137,6 @@ impl CallContext<'_> {
             );
         }
         self.calls.busy_tunnels.extend(call.count_body_bytes(bytes.len()));
-        if end && call.must_defer_end() {
-            self.send_to_server(id, StreamEvent::Data { bytes, end: false });
-            return self.defer_end(id, StreamEvent::Data { bytes: BytesMut::new(), end });
-        }
         self.send_to_server(id, StreamEvent::Data { bytes, end });
         end && self.end_response(id)
     }
@@ -152,40 +144,8 @@ impl CallContext<'_> {
     /// Forwards the response trailers. Returns `true` if that finishes the call.
     pub(crate) fn forward_trailers(&mut self, id: CallId, fields: Fields) -> bool {
         self.calls.capture_trailers(self.io, id, Direction::Response, &fields);
-        if self.calls.get_mut(id).is_some_and(|call| call.must_defer_end()) {
-            return self.defer_end(id, StreamEvent::Trailers(fields));
-        }
         self.send_headers(id, StreamEvent::Trailers(fields));
         self.end_response(id)
-    }
-
-    /// Ends the response, but keeps its last stream event until the request ends or pauses.
-    fn defer_end(&mut self, id: CallId, event: StreamEvent) -> bool {
-        if let Some(call) = self.calls.get_mut(id) {
-            let end = DeferredEnd::new(self.io.now(), event, &self.io.limits);
-            self.io.timers.schedule(Timer::DeferredEnd(id), Some(end.deadline));
-            call.deferred_end = Some(Box::new(end));
-        }
-        self.end_response(id)
-    }
-
-    /// Handles the timer of a response whose end is deferred.
-    pub(crate) fn tick_deferred_end(&mut self, id: CallId) {
-        let due =
-            self.calls.get_mut(id).and_then(|call| Some(call.deferred_end.as_ref()?.deadline));
-        if due.is_some_and(|due| due <= self.io.now()) {
-            self.send_deferred_end(id);
-        } else {
-            self.io.timers.schedule(Timer::DeferredEnd(id), due);
-        }
-    }
-
-    /// Sends the end of the response if it was deferred.
-    pub(super) fn send_deferred_end(&mut self, id: CallId) {
-        if let Some(end) = self.calls.get_mut(id).and_then(|call| call.deferred_end.take()) {
-            self.io.timers.forget(Timer::DeferredEnd(id));
-            self.send_headers(id, end.event);
-        }
     }
 
     fn end_response(&mut self, id: CallId) -> bool {

@@ -1,7 +1,7 @@
 //! Decoding and dispatch of incoming packets, and assembly of outgoing packets.
 
-use super::machine::{Action, Machine};
-use super::member::State;
+use super::machine::{Action, Machine, UnexpectedPeer};
+use super::member::{Member, State};
 use super::seal::{self, DecryptError, Opened};
 use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, StateUpdate};
 use crate::basics::id::InstanceId;
@@ -161,13 +161,28 @@ impl Machine {
         for message in messages {
             // This node stops once its leave announcement is acknowledged, which the previous
             // message may have done.
-            if self.has_left() {
-                return;
+            if self.has_left() || self.outdated_nodes.contains_key(&from.instance) {
+                break;
             }
             match message {
                 Ok(message) => self.handle_message(from, message, reply),
                 Err(_) => self.counters.malformed += 1,
             }
+        }
+        if let Some(node) = self.outdated_nodes.get(&from.instance).filter(|_| !self.has_left()) {
+            let why = UnexpectedPeer::Outdated(node.id.clone());
+            self.push_action(Action::Missed { addr: node.addr, why });
+        }
+    }
+
+    /// Remembers a node that is too old. Without responses, that node learns no routes from this one.
+    fn refuse_outdated(&mut self, member: Member) {
+        if self.outdated_nodes.len() >= OUTDATED_NODES_MAX {
+            self.outdated_nodes.clear();
+        }
+        // The record of a known instance cannot change its version.
+        if member.boot != self.local_member.boot && self.members.get(member.boot).is_none() {
+            self.outdated_nodes.insert(member.boot, member);
         }
     }
 
@@ -192,6 +207,7 @@ impl Machine {
             Message::Member(member) if member.generation > self.max_generation() => {
                 self.counters.malformed += 1;
             }
+            Message::Member(member) if member.is_outdated() => self.refuse_outdated(member),
             Message::Member(member) => self.handle_member(from, &member, reply),
             Message::Standing(update) => self.handle_state_update(from, update, reply),
             Message::Who(instance) => self.handle_member_request(instance, reply),
@@ -404,6 +420,9 @@ const CLOCK_SKEW_MAX: u64 = 946_728_000_000;
 pub const GENERATION_MAX: u64 = EARLIEST_CLOCK + CLOCK_SKEW_MAX;
 /// The minimum interval between two [`Action::Unopened`] reports of undecryptable datagrams.
 pub const QUIET: Duration = Duration::from_mins(1);
+/// The maximum number of outdated nodes that are remembered. A forgotten node is refused again when
+/// its record next arrives.
+const OUTDATED_NODES_MAX: usize = 256;
 /// The initial capacity of a packet buffer, in bytes: slightly more than a ping or an ack needs.
 const PACKET_BYTES: usize = 96;
 /// The maximum number of datagrams in a reply, not counting the first.

@@ -4,7 +4,7 @@ use super::directory::{LogWriter, Op, Replica, RingLimits};
 use super::dispatch::GENERATION_MAX;
 use super::dissemination::Dissemination;
 use super::join::{JOIN_RETRY_INTERVAL, Join};
-use super::member::{Member, State};
+use super::member::{Member, NodeId, State};
 use super::members::Members;
 use super::probe::Probes;
 use super::replicas::Replicas;
@@ -131,7 +131,7 @@ pub enum Action {
     Missed {
         /// The address that was contacted.
         addr: SocketAddr,
-        /// Whether the responder is this node itself or a node of another cluster.
+        /// Why the node is not a peer.
         why: UnexpectedPeer,
     },
     /// Duplicate node ID: a live process at this address has this node's ID and takes precedence,
@@ -146,14 +146,15 @@ pub enum Action {
     Left,
 }
 
-/// Why the node at a seed address is not a peer: it is this node itself, or it belongs to another
-/// cluster.
+/// Why the node at an address is not a peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UnexpectedPeer {
     /// The address belongs to this node.
     Oneself,
     /// The address belongs to a node of another cluster, whose name is given.
     Stranger(String),
+    /// The address belongs to a node that is too old to be a member.
+    Outdated(NodeId),
 }
 
 impl From<UnexpectedPeer> for JoinError {
@@ -161,6 +162,7 @@ impl From<UnexpectedPeer> for JoinError {
         match missed {
             UnexpectedPeer::Oneself => Self::Oneself,
             UnexpectedPeer::Stranger(cluster) => Self::Stranger(cluster),
+            UnexpectedPeer::Outdated(_) => Self::Outdated,
         }
     }
 }
@@ -238,6 +240,8 @@ pub struct Machine {
     pub(super) cipher: Option<Seal>,
     /// Rate-limits the reports of datagrams that failed decryption.
     pub(super) decrypt_failure_throttle: Throttle,
+    /// The live nodes that are too old to be members, and whose packets are therefore ignored.
+    pub(super) outdated_nodes: BTreeMap<InstanceId, Member>,
     pub(super) local_member: Member,
     pub(super) rng: Rng,
     pub(super) clock: Monotonic,
@@ -302,6 +306,7 @@ impl Machine {
         let mut machine = Self {
             cipher: Seal::new(keys, cluster, *instance, seed),
             decrypt_failure_throttle: Throttle::default(),
+            outdated_nodes: BTreeMap::new(),
             local_member,
             rng: seed.fork("gossip").into_rng(),
             clock: Monotonic::starting_at(now),

@@ -115,7 +115,22 @@ impl Member {
     pub fn rank(&self) -> Rank {
         (self.generation, self.boot, self.incarnation, self.state)
     }
+
+    /// Returns the version of Pico that the member reports.
+    pub(crate) fn version(&self) -> Option<[u32; 3]> {
+        let (_, text) = self.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM)?;
+        let mut numbers = text.split(['.', '-']).map(|number| number.parse().ok());
+        Some([numbers.next()??, numbers.next()??, numbers.next()??])
+    }
+
+    /// Returns whether the member is too old to enforce everything that this node does.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.version().is_some_and(|version| version < OLDEST_SUPPORTED_VERSION)
+    }
 }
+
+/// The oldest version whose nodes can be members. Log messages name it too.
+const OLDEST_SUPPORTED_VERSION: [u32; 3] = [0, 1, 6];
 
 /// The maximum length of a node ID, in bytes.
 pub(super) const ID_MAX: usize = 64;

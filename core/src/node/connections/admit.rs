@@ -13,7 +13,6 @@ mod tcp;
 
 use crate::access::auth::Token;
 use crate::access::rebinding;
-use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -130,7 +129,7 @@ impl Admission {
         &self,
         request: &Request,
     ) -> Result<ResponseHead, Reason> {
-        if self.is_standalone() || request.head.target() != LINK_PATH.as_bytes() {
+        if request.head.target() != LINK_PATH.as_bytes() {
             return Err(Reason::NotFound);
         }
         node::read_instance_id(&request.head.fields).ok_or(Reason::BadRequest)?;
@@ -161,7 +160,7 @@ impl Admission {
         } else {
             Ok(query)
         };
-        Some(allowed).filter(|_| !self.is_standalone())
+        Some(allowed)
     }
 
     /// Validates a WebSocket upgrade request, and returns the response that opens the tunnel.
@@ -182,11 +181,6 @@ impl Admission {
         } else {
             self.over_limit_reason.map_or(Ok(answer), Err)
         }
-    }
-
-    /// Returns whether the node runs without a cluster.
-    fn is_standalone(&self) -> bool {
-        self.config.instance_id == InstanceId(0)
     }
 }
 

@@ -193,14 +193,14 @@ mod tests {
     use crate::node::message::Message;
 
     fn config() -> NodeConfig {
-        NodeConfig { acme: true, ..NodeConfig::minimal() }
+        NodeConfig { acme: true, ..NodeConfig::for_test() }
     }
 
     #[test]
     fn node_waits_for_its_certificates_before_it_becomes_ready() {
         let membership = Membership::new(Instant::ZERO, &config(), &Seed::from_u64(1));
         let mut io = Io::new(Instant::ZERO, 1);
-        assert!(!Acme::new(&NodeConfig::minimal()).finish_join(&mut io, &membership));
+        assert!(!Acme::new(&NodeConfig::for_test()).finish_join(&mut io, &membership));
         let mut acme = Acme::new(&config());
         assert!(acme.finish_join(&mut io, &membership));
         acme.on_installed();

@@ -110,7 +110,7 @@ impl ControlPlane {
             agents: self.routing.agents(),
             health: self.routing.health(),
             records: &self.records,
-            management: self.management.as_ref(),
+            management: &self.management,
             revocations: self.revocations.active(),
             history: self.history(),
             traffic: &self.traffic,

@@ -4,12 +4,10 @@
 use super::membership::Membership;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::cluster::gossip::Member;
 use crate::cluster::records::{self, Input, Kind, NEVER_EXPIRES};
 use crate::node::model::config::{NodeConfig, SecurityLevel};
 use crate::node::model::directory_entry::BootstrapStage;
 use crate::node::model::stored_state::{INCOMPLETE_KEY, LEFT_VALUE, StoredState};
-use crate::node::model::version::version;
 
 /// The bootstrap stages of this node and of the live nodes.
 #[derive(Debug)]
@@ -17,8 +15,6 @@ pub(super) struct Bootstrap {
     stage: BootstrapStage,
     advertised: Option<BootstrapStage>,
     peers: BTreeMap<InstanceId, BootstrapStage>,
-    /// Whether the node has managed objects at all, and so advertises its stage.
-    has_management: bool,
     level: SecurityLevel,
     /// Whether the previous run has left a running cluster.
     has_left: bool,
@@ -43,7 +39,6 @@ impl Bootstrap {
             stage,
             advertised: None,
             peers: BTreeMap::new(),
-            has_management: config.management,
             level: config.security_level,
             has_left: config.storage.as_ref().is_some_and(StoredState::has_left),
         }
@@ -71,16 +66,6 @@ impl Bootstrap {
         self.peers.insert_or_remove(node, stage);
         let needs_copy = stage == Some(BootstrapStage::Established) && !self.is_established();
         needs_copy.then_some(Input::CopyFrom(node))
-    }
-
-    /// Like [`Self::on_peer_stage`], but assumes a stage if the member's version advertises none.
-    pub(super) fn on_member_changed(&mut self, member: &Member) -> Option<Input> {
-        let stage = match version(member) {
-            Some(version) if version < RECORDS_SINCE => BootstrapStage::SeedsAnswered,
-            Some(version) if version < STAGES_SINCE => BootstrapStage::Established,
-            Some(_) | None => return None,
-        };
-        self.on_peer_stage(member.boot, member.state.is_live().then_some(stage))
     }
 
     /// Updates the stage of a node that is not established yet.
@@ -112,7 +97,7 @@ impl Bootstrap {
         &mut self,
         records: &mut records::Machine,
     ) -> Option<BootstrapStage> {
-        if !self.has_management || self.advertised == Some(self.stage) {
+        if self.advertised == Some(self.stage) {
             return None;
         }
         self.advertised = Some(self.stage);
@@ -162,11 +147,6 @@ impl Bootstrap {
         Some(format!("the node {cause} and {effect} (no answer from {silent})"))
     }
 }
-
-/// The first version that replicates records.
-const RECORDS_SINCE: [u32; 3] = [0, 1, 1];
-/// The first version that advertises its stage.
-const STAGES_SINCE: [u32; 3] = [0, 1, 5];
 
 #[cfg(test)]
 mod tests {

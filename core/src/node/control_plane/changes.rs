@@ -3,19 +3,18 @@
 
 use super::confirmations::{Confirmed, EnforcedSerials, Outcome};
 use super::membership::Purpose;
-use super::pushes::{self, Audience, PUSH_TIMEOUT, PUSHES_SINCE};
+use super::pushes::{self, Audience, PUSH_TIMEOUT};
 use super::routing::Routing;
 use super::{ControlPlane, revocations, write_lock};
 use crate::access::endpoints::Rules;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
 use crate::cluster::api::management::AuditEntry;
 use crate::cluster::records::{Input, Kind, Page, Push, Record, WriteLockRequest};
 use crate::interface::event::Event;
-use crate::node::api::admin::{Edit, Operation, Request, Response};
+use crate::node::api::admin::{Edit, Operation, Request};
 use crate::node::api::audience::{Comparison, EffectiveAccess};
-use crate::node::api::management::{Context, WRITE_LOCK_SINCE, access_review, ports};
+use crate::node::api::management::{Context, access_review, ports};
 use crate::routing::TenantFilter;
 
 impl ControlPlane {
@@ -25,7 +24,7 @@ impl ControlPlane {
         if self.write_lock.is_idle() {
             return;
         }
-        let members = self.membership.recipients(WRITE_LOCK_SINCE);
+        let members = self.membership.recipients();
         let members = members.filter(|_| self.records.shares_secrets()).collect();
         while let Some(action) = self.write_lock.poll(self.io.now(), &members) {
             match action {
@@ -71,9 +70,6 @@ impl ControlPlane {
         let Operation::Manage(command) = &request.operation else { return };
         let now = self.io.now();
         let cluster = self.membership.view(now, &self.records, self.missing_rules_warning());
-        let Some(management) = &mut self.management else {
-            return self.io.respond(request.id, Response::Error(Reason::NotFound));
-        };
         let clocks = cluster.clocks();
         let routes = self.routing.routes();
         let access = EffectiveAccess {
@@ -83,7 +79,7 @@ impl ControlPlane {
             agents: self.routing.agents(),
             history: self.recorder.history(),
         };
-        let before = (!command.is_read()).then(|| management.registry().clone());
+        let before = (!command.is_read()).then(|| self.management.registry().clone());
         let node = Context {
             now,
             config: &self.config,
@@ -105,11 +101,11 @@ impl ControlPlane {
             has_clock_skew: clocks.skews().next().is_some(),
             invites: self.config.invites.as_deref(),
         };
-        let result = management.run((request, command), &node, &mut self.records);
+        let result = self.management.run((request, command), &node, &mut self.records);
         self.pump_records();
         let Some((mut output, records)) = result else { return };
-        if let Some((before, management)) = before.zip(self.management.as_ref()) {
-            let after = management.registry();
+        if let Some(before) = before {
+            let after = self.management.registry();
             access_review::report(&mut output, self.access(), &request.caller, &before, after);
         }
         self.await_confirmation(request, Outcome::Object(output), records);
@@ -157,8 +153,8 @@ impl ControlPlane {
         let is_removal = matches!(edit, Edit::Remove(..));
         match self.revocations.edit(edit, &mut self.records) {
             Ok(applied) => {
-                let written = applied
-                    .backdate_and_collect_records(&mut self.records, self.management.as_ref());
+                let written =
+                    applied.backdate_and_collect_records(&mut self.records, &self.management);
                 self.await_confirmation(request, Outcome::Revocation(applied), written);
                 self.push_changes(None);
             }
@@ -178,11 +174,9 @@ impl ControlPlane {
 
     /// Adds a change outside of the management API, such as a revocation, to the audit log.
     pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
-        if let Some(management) = &mut self.management {
-            let change = AuditEntry { action: action.into(), object, ..AuditEntry::default() };
-            management.audit(request, &self.config, change, &mut self.records);
-            self.pump_records();
-        }
+        let change = AuditEntry { action: action.into(), object, ..AuditEntry::default() };
+        self.management.audit(request, &self.config, change, &mut self.records);
+        self.pump_records();
     }
 
     pub(super) fn pump_pushes(&mut self) {
@@ -227,12 +221,9 @@ impl ControlPlane {
             let response = match change {
                 Confirmed::NotStored(error) => error,
                 Confirmed::Object(mut output) => {
-                    if let Some(management) = &self.management {
-                        let index = &management.index().ports;
-                        let failures =
-                            self.port_failures.of_live_nodes(index, self.membership.peers());
-                        ports::mark_bind_failure(&mut output, failures);
-                    }
+                    let index = &self.management.index().ports;
+                    let failures = self.port_failures.of_live_nodes(index, self.membership.peers());
+                    ports::mark_bind_failure(&mut output, failures);
                     output.into()
                 }
                 Confirmed::Revocation(edit, warning) => {
@@ -262,7 +253,7 @@ impl ControlPlane {
     /// Sends the queued records to the other nodes. If the changes have needed the write lock,
     /// `ungranted` has the nodes that have not granted it.
     fn push_changes(&mut self, ungranted: Option<&BTreeSet<InstanceId>>) {
-        let members = self.membership.recipients(PUSHES_SINCE);
+        let members = self.membership.recipients();
         let audience = Audience {
             peers: self.membership.peers(),
             roster: self.membership.roster(self.io.now(), &self.records),
@@ -274,7 +265,7 @@ impl ControlPlane {
 
     /// Returns the serial numbers that cover all changes so far.
     fn latest_serials(&self) -> EnforcedSerials {
-        let objects = self.management.as_ref().map_or(0, |management| management.registry().serial);
+        let objects = self.management.registry().serial;
         EnforcedSerials::new(objects, self.revocations.serial())
     }
 }

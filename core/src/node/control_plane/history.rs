@@ -95,8 +95,8 @@ impl Recorder {
 }
 
 /// Returns the state in which the history records a member.
-pub(super) fn peer_state(member: &Member, gossip: Option<&gossip::Machine>) -> PeerState {
-    let latest = gossip.and_then(|gossip| gossip.last_of(&member.id));
+pub(super) fn peer_state(member: &Member, gossip: &gossip::Machine) -> PeerState {
+    let latest = gossip.last_of(&member.id);
     match member.state {
         State::Alive | State::Leaving => PeerState::Alive,
         State::Suspect => PeerState::Suspect,

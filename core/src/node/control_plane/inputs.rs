@@ -146,7 +146,7 @@ impl ControlPlane {
                 self.credential_last_use.on_survey_response(now, keys);
             }
             ToControlPlane::ClusterKeys(keys) => {
-                self.membership.set_keys(keys);
+                self.membership.gossip_mut().set_keys(keys);
             }
             ToControlPlane::Restore(records) => {
                 self.send_to_records(records::Input::Restore(records));
@@ -171,14 +171,14 @@ impl ControlPlane {
         self.send_to_records(records::Input::UnixTime(unix_time));
         self.send_to_history(HistoryInput::UnixTime(unix_time));
         self.recorder.revive_records(now, &self.records, before, unix_time);
-        self.membership.set_unix_time(unix_time);
+        self.membership.gossip_mut().set_unix_time(unix_time);
 
         let clocks = self.membership.clocks(now);
         self.diagnostics.watch_clocks(&mut self.io, &clocks);
         let unix = unix_time.as_unix().saturating_add_signed(clocks.local_clock_correction());
         self.send_to_revocations(revocations::Input::Time(unix));
 
-        let is_lagging = self.gossip().is_some_and(|gossip| gossip.lag().logs > 0);
+        let is_lagging = self.gossip().lag().logs > 0;
         self.diagnostics.watch_gossip(now, is_lagging);
         self.diagnostics.watch_storage(&mut self.io, self.records.is_storage_stalled(now));
         if self.config.is_single_server(self.membership.peers()) {
@@ -253,21 +253,15 @@ impl ControlPlane {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }
             DirectoryEntry::ObjectSupport(support) => {
-                if let Some(management) = &mut self.management {
-                    management.set_peer_support(node, support);
-                }
+                self.management.set_peer_support(node, support);
             }
             DirectoryEntry::Bootstrap(stage) => {
                 if let Some(copy) = self.bootstrap.on_peer_stage(node, stage) {
                     self.send_to_records(copy);
                 }
             }
-            // A stand-in would widen its revocation to all issuers.
-            DirectoryEntry::Revocation(one, true) if !one.is_placeholder() => {
-                self.send_to_revocations(revocations::Input::Import(one));
-            }
-            // A newer summary follows, and each node expires revocations on its own.
-            DirectoryEntry::Records(_, false) | DirectoryEntry::Revocation(..) => {}
+            // A newer summary follows.
+            DirectoryEntry::Records(_, false) => {}
         }
     }
 
@@ -288,9 +282,6 @@ impl ControlPlane {
         }
         let state = history::peer_state(member, self.gossip());
         self.send_to_history(HistoryInput::Peer(member.boot, state));
-        if let Some(copy) = self.bootstrap.on_member_changed(member) {
-            self.send_to_records(copy);
-        }
     }
 
     /// Passes another node's request to the part that its first byte selects.
@@ -327,9 +318,7 @@ impl ControlPlane {
             }
             CertificateUpdate::Acme(report) => {
                 let is_shared = !self.membership.peers().is_empty() && self.lifecycle.has_joined();
-                if let Some(management) = &mut self.management {
-                    management.on_certificates(self.io.now(), (&report, is_shared));
-                }
+                self.management.on_certificates(self.io.now(), (&report, is_shared));
                 self.acme.set_report(report);
             }
             CertificateUpdate::Challenges(challenges) => {
@@ -342,22 +331,14 @@ impl ControlPlane {
     }
 
     fn on_domain_lookup(&mut self, id: u64, answer: &DomainRecords) {
-        if let Some(management) = &mut self.management {
-            management.on_lookup(self.io.now(), (id, answer), &mut self.records);
-            self.pump_records();
-        }
+        self.management.on_lookup(self.io.now(), (id, answer), &mut self.records);
+        self.pump_records();
     }
 
     fn on_port_failures(&mut self, worker: WorkerId, failures: BindFailures) {
         self.port_failures.on_report(&mut self.io, worker, failures);
-        if let Some(management) = &self.management {
-            let ports = &management.index().ports;
-            self.port_failures.delete_stale_records(
-                &mut self.records,
-                ports,
-                self.membership.peers(),
-            );
-        }
+        let ports = &self.management.index().ports;
+        self.port_failures.delete_stale_records(&mut self.records, ports, self.membership.peers());
         self.port_failures.write(&mut self.records);
         self.pump_records();
     }
@@ -376,9 +357,7 @@ impl ControlPlane {
     }
 
     fn retire_previous_run(&mut self) {
-        if let Some(gossip) = self.membership.gossip()
-            && departures::retire_previous_run(&mut self.records, gossip.me())
-        {
+        if departures::retire_previous_run(&mut self.records, self.membership.gossip().me()) {
             self.pump_records();
         }
     }

@@ -105,7 +105,7 @@ pub struct ControlPlane {
     // The records, and the features that store data in them.
     records: records::Machine,
     bootstrap: Bootstrap,
-    management: Option<Management>,
+    management: Management,
     revocations: Revocations,
     recorder: Recorder,
     acme: Acme,
@@ -155,7 +155,7 @@ impl ControlPlane {
             restart: Restart::new(config),
             records,
             bootstrap,
-            management: config.management.then(|| Management::new(config, seed)),
+            management: Management::new(config, seed),
             revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
             recorder: Recorder::new(now, config, seed),
             acme: Acme::new(config),
@@ -189,8 +189,8 @@ impl ControlPlane {
         &self.snapshot
     }
 
-    /// Returns the node's gossip state machine, or `None` for a standalone node.
-    pub fn gossip(&self) -> Option<&gossip::Machine> {
+    /// Returns the node's gossip state machine.
+    pub fn gossip(&self) -> &gossip::Machine {
         self.membership.gossip()
     }
 
@@ -321,10 +321,10 @@ impl Machine for ControlPlane {
             self.lifecycle.deadline(),
             self.membership.deadline(),
             self.routing.deadline(),
-            self.routing.rebalance_deadline().filter(|_| self.may_rebalance()),
+            self.routing.rebalance_deadline().filter(|_| self.lifecycle.is_serving()),
             self.limiter.deadline(),
             self.records.deadline(),
-            self.management.as_ref().and_then(Management::deadline),
+            self.management.deadline(),
             self.recorder.deadline(),
             self.usage.deadline(),
             self.credential_last_use.deadline(),
@@ -355,12 +355,8 @@ impl Host for ControlPlane {
 }
 
 fn records_options(config: &NodeConfig) -> records::Options {
-    let gossip = config.gossip.as_ref();
-    let mut records =
-        records::Options::new(gossip.map_or(config.instance_id, |gossip| gossip.boot));
+    let mut records = records::Options::new(config.gossip.boot);
     records.reconcile = crate::cluster::management::reconcile;
-    if let Some(gossip) = gossip {
-        records.share_secrets = !gossip.keys.is_empty();
-    }
+    records.share_secrets = config.shares_objects();
     records
 }

@@ -53,7 +53,7 @@ impl ControlPlane {
         // Use the gossip deadline to detect that the process was suspended, for example by SIGSTOP.
         // That deadline is always set in the near future, so it is long overdue only after a
         // suspension.
-        let due = self.gossip().and_then(Machine::deadline);
+        let due = self.gossip().deadline();
         self.routing.tick(now, due);
         self.traffic.tick(now);
         self.update_lifecycle(|lifecycle, _| lifecycle.expire_stage(now));
@@ -73,7 +73,7 @@ impl ControlPlane {
             self.membership.tick(now);
             self.pump_gossip();
         }
-        if self.may_rebalance() {
+        if self.lifecycle.is_serving() {
             self.update_routing(Routing::rebalance);
         }
         self.update_lifecycle(Lifecycle::review_wait);
@@ -90,7 +90,7 @@ impl ControlPlane {
             self.io.broadcast(&ToWorker::Peers(Arc::new(peers.clone())));
             self.acme.report_members(&mut self.io, peers);
         }
-        if let Some(distances) = self.membership.take_distances() {
+        if let Some(distances) = self.membership.gossip_mut().take_distances() {
             self.io.broadcast(&ToWorker::NodeDistances(Arc::new(distances)));
         }
         // A batch of changes is sorted by name, so an open agent's route can precede the end of its
@@ -237,15 +237,11 @@ impl ControlPlane {
         self.io.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
     }
 
-    pub(super) fn may_rebalance(&self) -> bool {
-        self.gossip().is_some() && self.lifecycle.is_serving()
-    }
-
     fn hand_over_and_leave(&mut self) {
         self.bootstrap.on_leaving(&self.membership, &mut self.records);
         let count = self.usage.close(&mut self.records, &self.snapshot.registry, &self.membership);
         self.pump_records();
-        let recipients = usage::handover_recipients(&self.membership, self.management.as_ref());
+        let recipients = usage::handover_recipients(&self.membership, &self.management);
         self.usage.start_handover(self.io.now(), &self.records, count, recipients);
         self.pump_usage();
     }

@@ -187,8 +187,6 @@ fn encode_pushes(keys: &BTreeSet<RecordKey>, records: &records::Machine) -> Vec<
 pub(super) const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum total cost of the records in one request. It exceeds the cost of any record.
 const PUSH_COST_MAX: usize = 512 << 10;
-/// The first version that accepts pushes.
-pub(super) const PUSHES_SINCE: [u32; 3] = [0, 1, 3];
 
 #[cfg(test)]
 mod tests {

@@ -10,7 +10,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Input as HistoryInput;
 use crate::cluster::management::usage;
 use crate::cluster::records::{Action, Input, Kind, Record};
-use crate::node::api::management::{self, Management};
+use crate::node::api::management;
 use crate::node::message::{DriverRequest, ToWorker};
 use crate::node::model::directory_entry::{BootstrapStage, DirectoryEntry};
 use crate::node::model::snapshot::Snapshot;
@@ -18,9 +18,7 @@ use crate::node::model::snapshot::Snapshot;
 impl ControlPlane {
     /// Ticks the features that write records, and then the records.
     pub(super) fn tick_replicated_state(&mut self, now: Instant) {
-        while let Some(request) =
-            self.management.as_mut().and_then(|management| management.take_deferred(now))
-        {
+        while let Some(request) = self.management.take_deferred(now) {
             self.handle_admin_request(request);
         }
         self.start_domain_lookups();
@@ -81,7 +79,6 @@ impl ControlPlane {
     pub(super) fn pump_revocations(&mut self) {
         while let Some(action) = self.revocations.poll() {
             match action {
-                revocations::Action::Advertise(entry) => self.advertise(entry),
                 revocations::Action::Disconnect(endpoint) => {
                     self.io.broadcast(&ToWorker::Disconnect(endpoint));
                 }
@@ -96,13 +93,10 @@ impl ControlPlane {
         self.start_domain_lookups();
         self.pump_plain_names();
         self.advance_bootstrap();
-        let Some(management) = &mut self.management else { return };
-        // A node's own objects, which it can accept while it is isolated, are not a copy.
-        let awaits_rules = self.bootstrap.awaits_rules()
-            || self.bootstrap.is_copying() && management.is_used_by_peers();
-        management.update_readiness(!self.lifecycle.has_joined(), awaits_rules, &self.records);
+        let awaits_rules = !self.bootstrap.is_established();
+        self.management.update_readiness(!self.lifecycle.has_joined(), awaits_rules, &self.records);
         self.publish_registry();
-        while let Some(action) = self.management.as_mut().and_then(Management::poll) {
+        while let Some(action) = self.management.poll() {
             match action {
                 management::Action::Respond(id, response) => self.io.respond(id, response),
                 management::Action::Advertise(support) => {
@@ -126,13 +120,12 @@ impl ControlPlane {
 
     /// Sends the registry to all parts of the node, if it has changed.
     pub(super) fn publish_registry(&mut self) {
-        let Some(management) = &self.management else { return };
-        if management.registry().serial == self.snapshot.registry.serial {
+        if self.management.registry().serial == self.snapshot.registry.serial {
             return;
         }
         let now = self.io.now();
         let before = Arc::clone(&self.snapshot.registry);
-        let registry = Arc::new(management.registry().clone());
+        let registry = Arc::new(self.management.registry().clone());
         for (name, deletion) in history::tenant_deletions(&registry, &before) {
             self.traffic.erase_tenant(now, &name, deletion.is_name_reused);
             self.recorder.handle(now, HistoryInput::TenantDeleted(name, deletion));
@@ -175,21 +168,15 @@ impl ControlPlane {
             }
             Kind::ACME => self.acme.report_record(&mut self.io, &self.records, &record.key),
             kind if kind.is_managed_object() => {
-                if let Some(management) = &mut self.management {
-                    management.on_record(&record, &self.records);
-                    usage::erase_deleted_tenant(&record, management.registry(), &mut self.records);
-                }
+                self.management.on_record(&record, &self.records);
+                usage::erase_deleted_tenant(&record, self.management.registry(), &mut self.records);
                 self.port_failures.on_record(&mut self.records, &record);
             }
             Kind::USAGE => {
-                if let Some(management) = &self.management {
-                    usage::erase_deleted_tenant(&record, management.registry(), &mut self.records);
-                }
+                usage::erase_deleted_tenant(&record, self.management.registry(), &mut self.records);
             }
             Kind::DEPARTURE => {
-                if let Some(gossip) = self.membership.gossip() {
-                    departures::refute_own(&mut self.records, gossip.me(), &record);
-                }
+                departures::refute_own(&mut self.records, self.membership.gossip().me(), &record);
             }
             kind if kind.is_history() => {
                 self.recorder.handle(self.io.now(), HistoryInput::Record(record));
@@ -206,9 +193,8 @@ impl ControlPlane {
 
     /// Sends the DNS lookups of custom domains that are due to the driver.
     fn start_domain_lookups(&mut self) {
-        let Some(management) = &mut self.management else { return };
         let peers = self.membership.peers().len();
-        while let Some(lookup) = management.poll_lookup(self.io.now(), peers, &self.records) {
+        while let Some(lookup) = self.management.poll_lookup(self.io.now(), peers, &self.records) {
             self.io.push(DriverRequest::LookUpDomain(lookup.into()).send());
         }
     }
@@ -216,9 +202,7 @@ impl ControlPlane {
     /// Passes the changes of plain names to the registry and to the other nodes.
     fn pump_plain_names(&mut self) {
         while let Some((name, tenant)) = self.limiter.poll_plain_name_charge(self.io.now()) {
-            if let Some(management) = &mut self.management {
-                management.set_plain_name_user(&name, tenant);
-            }
+            self.management.set_plain_name_user(&name, tenant);
         }
         while let Some(entry) = self.limiter.poll_advertisement() {
             self.advertise(entry);

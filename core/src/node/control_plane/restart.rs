@@ -25,8 +25,6 @@ enum Role {
     },
     /// A member of a cluster, all of whose nodes may have stopped.
     Member,
-    /// A node without gossip that must not behave as a single server.
-    Standalone,
 }
 
 /// The endpoints whose agents are expected to reconnect after a restart.
@@ -45,10 +43,8 @@ impl Restart {
             Role::SingleWithStorage { has_seeds: !config.seeds.is_empty(), startup_hold }
         } else if config.starts_single() {
             Role::SingleWithoutStorage { startup_hold }
-        } else if config.gossip.is_some() {
-            Role::Member
         } else {
-            Role::Standalone
+            Role::Member
         })
     }
 
@@ -71,7 +67,7 @@ impl Restart {
             ) => {
                 expected.all_until = Some(now + startup_hold);
             }
-            (Role::Member | Role::Standalone, _) => return None,
+            (Role::Member, _) => return None,
         }
         Some(expected)
     }

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::gossip::{self, State};
+use crate::cluster::gossip::State;
 use crate::cluster::management::Registry;
 use crate::cluster::management::usage::{Ledger, Watermark};
 use crate::cluster::records::{self, Kind, Push, Record};
@@ -160,7 +160,10 @@ impl Usage {
         let kinds = [Kind::TENANT, Kind::RULE, Kind::DOMAIN, Kind::PORT, Kind::REVOCATION];
         let is_needed = records.shares_secrets()
             && kinds.iter().any(|kind| records.iter(*kind).next().is_some());
-        let me = membership.gossip().filter(|_| is_needed)?.me();
+        if !is_needed {
+            return None;
+        }
+        let me = membership.gossip().me();
         let day = self.ledger.first_open_day(records.unix_time());
         Some(Watermark { node: me.id.as_str().into(), address: me.addr.to_string(), day })
     }
@@ -185,12 +188,10 @@ impl Handover {
 /// Chooses the nodes that receive the handover, among those that enforce managed objects.
 pub(super) fn handover_recipients(
     membership: &Membership,
-    management: Option<&Management>,
+    management: &Management,
 ) -> Vec<SocketAddr> {
-    let views = membership.gossip().into_iter().flat_map(gossip::Machine::views);
-    let mut members: Vec<_> = views.map(|view| view.member).collect();
-    members
-        .retain(|member| management.is_some_and(|own| own.peers().supports_objects(member.boot)));
+    let mut members: Vec<_> = membership.gossip().views().map(|view| view.member).collect();
+    members.retain(|member| management.peers().supports_objects(member.boot));
     members.sort_by_key(|member| member.state != State::Alive);
     members.iter().take(HANDOVER_RECIPIENTS).map(|member| member.addr).collect()
 }

@@ -37,12 +37,9 @@ struct SkewPeriod {
 }
 
 impl<'a> Clocks<'a> {
-    pub(in crate::node) fn new(
-        now: Instant,
-        local_name: &'a str,
-        gossip: Option<&'a gossip::Machine>,
-    ) -> Self {
-        let others = gossip.into_iter().flat_map(|gossip| gossip.clock_offsets(now));
+    pub(in crate::node) fn new(now: Instant, gossip: &'a gossip::Machine) -> Self {
+        let local_name = gossip.me().id.as_str();
+        let others = gossip.clock_offsets(now);
         let others = others.map(|(member, offset)| (offset, member.id.as_str()));
         let mut offsets: Vec<_> = others.chain([(0, local_name)]).collect();
         offsets.sort_unstable();

@@ -26,7 +26,7 @@ use crate::protocols::{rpc, udp};
 use crate::proxy::call::Sampling;
 use crate::proxy::error_page::ErrorPage;
 use crate::proxy::traffic::DEFAULT_SLOW_THRESHOLD;
-use crate::routing::{EndpointId, HEADER, PeerHealth, Peers, Protocol, PublicUrl, RouteKey};
+use crate::routing::{EndpointId, HEADER, Peers, Protocol, PublicUrl, RouteKey};
 use ipnet::IpNet;
 
 /// The configuration of a node. Create all state machines of one node from the same value.
@@ -150,18 +150,15 @@ pub struct NodeConfig {
     /// The node's name, which appears in logs, in gossip and in the `Via` header.
     #[doc(hidden)]
     pub node_id: String,
-    /// The ID of this run of the node. With ID 0, the node is in no cluster and accepts no links.
+    /// The ID of this run of the node.
     #[doc(hidden)]
     pub instance_id: InstanceId,
-    /// The gossip settings, or `None` for a standalone node.
+    /// The gossip settings.
     #[doc(hidden)]
-    pub gossip: Option<gossip::Settings>,
+    pub gossip: gossip::Settings,
     /// The version, runtime and start time of the running program.
     #[doc(hidden)]
     pub build_info: BuildInfo,
-    /// Whether the node enforces managed objects, for which the driver must deliver all messages.
-    #[doc(hidden)]
-    pub management: bool,
     /// The settings of the history, if the node keeps one.
     #[doc(hidden)]
     pub history: Option<history::Options>,
@@ -210,10 +207,6 @@ pub struct NodeConfig {
     /// The memory for data in transit, which all clones of this configuration share.
     #[doc(hidden)]
     pub memory: MemoryBudget,
-    /// Whether a node without peers or seeds restarts as a single server, for which the driver must
-    /// deliver all messages.
-    #[doc(hidden)]
-    pub may_be_single: bool,
     /// Whether the user has chosen `drain_delay`. Otherwise, a single server uses a shorter delay.
     #[doc(hidden)]
     pub is_drain_delay_set: bool,
@@ -239,37 +232,17 @@ impl NodeConfig {
     /// cluster of one, without [`seeds`](Self::seeds).
     pub fn new(gossip: gossip::Settings) -> Self {
         Self {
-            node_id: gossip.id.to_string(),
-            instance_id: gossip.boot,
-            build_info: BuildInfo { started_ms: gossip.generation, ..BuildInfo::default() },
-            admin_hosts: Some(Vec::new()),
-            check_gossip_host: gossip.addr.ip().to_canonical().is_loopback(),
-            via: false,
-            management: true,
-            history: Some(history::Options::default()),
-            gossip_port_is_secured: false,
-            gossip: Some(gossip),
-            may_be_single: true,
-            is_drain_delay_set: true,
-            ..Self::minimal()
-        }
-    }
-
-    /// Describes a standalone node that needs nothing from its driver but sockets and time.
-    #[doc(hidden)]
-    pub fn minimal() -> Self {
-        Self {
             workers: 1,
             limits: Arc::default(),
             storage: None,
             seeds: Vec::new(),
             abort_if_join_fails: false,
-            gossip_port_is_secured: true,
+            gossip_port_is_secured: false,
             security_level: SecurityLevel::One,
             token_ports: Vec::new(),
             rules: Arc::default(),
             quotas: Quotas::default(),
-            admin_hosts: None,
+            admin_hosts: Some(Vec::new()),
             public_url: None,
             https_port: None,
             agents_on_proxy_port: false,
@@ -280,7 +253,7 @@ impl NodeConfig {
             layer4_proxies: Vec::new(),
             forwards_only_client: false,
             forward_client_cert: false,
-            via: true,
+            via: false,
             proxy_address: None,
             public_ports: None,
             tcp_idle_timeout: None,
@@ -294,12 +267,10 @@ impl NodeConfig {
             slow_request: DEFAULT_SLOW_THRESHOLD,
             lists_clients: true,
             endpoint_metrics: 0,
-            node_id: "pico".into(),
-            instance_id: InstanceId(0),
-            gossip: None,
-            build_info: BuildInfo::default(),
-            management: false,
-            history: None,
+            node_id: gossip.id.to_string(),
+            instance_id: gossip.boot,
+            build_info: BuildInfo { started_ms: gossip.generation, ..BuildInfo::default() },
+            history: Some(history::Options::default()),
             renderer: Renderer::default(),
             error_page: ErrorPage::default(),
             listed_proxies: NetworkSet::default(),
@@ -310,15 +281,22 @@ impl NodeConfig {
             challenge_zone: None,
             certificate_files: Arc::default(),
             proxy_requires_certificate: false,
-            check_gossip_host: false,
+            check_gossip_host: gossip.addr.ip().to_canonical().is_loopback(),
             fixed_ports: Vec::new(),
             udp_endpoints: Vec::new(),
             udp_reply_rate: udp::Flows::DEFAULT_REPLY_RATE,
             memory: MemoryBudget::default(),
-            may_be_single: false,
-            is_drain_delay_set: false,
+            is_drain_delay_set: true,
             startup_hold: Duration::ZERO,
+            gossip,
         }
+    }
+
+    /// Returns the default configuration of a single server.
+    #[cfg(test)]
+    pub(in crate::node) fn for_test() -> Self {
+        let id = gossip::NodeId::parse(b"pico").unwrap();
+        Self::new(gossip::Settings::new(id, InstanceId(1), ([127, 0, 0, 1], 7000).into(), 1))
     }
 
     /// Returns the copy that a state machine keeps. It omits the stored records, which are large
@@ -334,13 +312,12 @@ impl NodeConfig {
 
     /// Returns whether the node restores managed objects, which workers must wait for.
     pub(in crate::node) fn has_stored_objects(&self) -> bool {
-        self.management && self.storage.as_ref().is_some_and(StoredState::has_objects)
+        self.storage.as_ref().is_some_and(StoredState::has_objects)
     }
 
     /// Returns whether the node joins a cluster whose current records it may lack.
     pub(in crate::node) fn starts_empty(&self) -> bool {
-        let joins = self.management && self.gossip.is_some() && !self.seeds.is_empty();
-        joins && !self.storage.as_ref().is_some_and(StoredState::is_established)
+        !self.seeds.is_empty() && !self.storage.as_ref().is_some_and(StoredState::is_established)
     }
 
     /// Returns whether the node is a single server, or was one until this start. No other node can
@@ -352,17 +329,12 @@ impl NodeConfig {
                 .is_some_and(|stored| stored.was_single() && stored.is_established())
                 && !self.abort_if_join_fails
         };
-        self.may_be_single && (self.seeds.is_empty() || was_single())
+        self.seeds.is_empty() || was_single()
     }
 
     /// Returns whether the node has no `peers`, and no seeds through which it could find any.
     pub(in crate::node) fn is_single_server(&self, peers: &Peers) -> bool {
-        self.may_be_single && self.seeds.is_empty() && peers.is_empty()
-    }
-
-    /// Returns whether no other node can take over if this node stops.
-    pub(in crate::node) fn is_last_node(&self, peers: &Peers) -> bool {
-        self.may_be_single && peers.values().all(|peer| peer.standing == PeerHealth::Leaving)
+        self.seeds.is_empty() && peers.is_empty()
     }
 
     /// Returns whether workers must admit nobody until the control plane has sent them the rules.
@@ -377,7 +349,7 @@ impl NodeConfig {
 
     /// Returns whether the node receives and enforces the managed objects of other nodes.
     pub(in crate::node) fn shares_objects(&self) -> bool {
-        self.management && self.gossip.as_ref().is_none_or(|gossip| !gossip.keys.is_empty())
+        !self.gossip.keys.is_empty()
     }
 
     /// Returns the endpoint that `host` names under the public URL.

@@ -3,7 +3,6 @@
 //! A directory maps names to weights, and the weight 0 removes a name. Everything but a route uses
 //! a reserved name, which nodes that do not know it only relay.
 
-use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
@@ -36,8 +35,6 @@ pub enum DirectoryEntry {
     ObjectSupport(Option<ObjectSupport>),
     /// Whether the node has had the cluster's records (`spec/objects.md`).
     Bootstrap(Option<BootstrapStage>),
-    /// A revocation, for nodes that predate records (`spec/tokens.md`).
-    Revocation(Revocation, bool),
 }
 
 /// The claim of a machine on a generated endpoint name.
@@ -107,7 +104,6 @@ impl DirectoryEntry {
                 (name(&[CLAIM_PREFIX, &text]), is_set.into())
             }
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
-            Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
         };
         gossip::Input::Serve { endpoint, upstreams }
     }
@@ -152,7 +148,7 @@ impl DirectoryEntry {
                 index.map(|at| SUPPORT_LEVELS.get(at).copied().unwrap_or(ObjectSupport::InUse)),
             )
         } else {
-            Self::Revocation(Revocation::read(&key.id)?, weight > 0)
+            return None;
         })
     }
 }
@@ -175,7 +171,6 @@ const BOOTSTRAP_KEY: &str = "~bootstrap";
 const STAGES: [BootstrapStage; 3] =
     [BootstrapStage::Searching, BootstrapStage::SeedsAnswered, BootstrapStage::Established];
 /// The protections in the order of their weights. The first stands for tunnels on standby.
-/// Nodes before 0.1.5 read the last as no entry.
 const PROTECTION_LEVELS: [Protection; 4] =
     [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
 const DECLARATIONS: [Declaration; 2] = [Declaration::Networks, Declaration::Public];
@@ -196,13 +191,11 @@ mod tests {
     }
 
     #[test]
-    fn entries_round_trip_through_their_released_encoding() {
+    fn entries_round_trip_through_their_encoding() {
         let [http, tcp]: [RouteKey; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
         let protection = |level| Entry::Protection(ShortKey::from_route_key(&http), level);
         let summary = Summary { sequence: 1, digest: 0xab };
         let records = "~records.0000000000000001.00000000000000ab";
-        let revoked = "~.s.694a5880.f4865700.ci";
-        let revocation = Revocation::read(&revoked.parse().unwrap()).unwrap();
         for (entry, name, weight) in [
             (Entry::Route(http.clone(), 3), "a", 3),
             (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
@@ -221,8 +214,6 @@ mod tests {
             (Entry::ObjectSupport(None), "~objects.1", 0),
             (Entry::ObjectSupport(Some(ObjectSupport::Empty)), "~objects.1", 1),
             (Entry::ObjectSupport(Some(ObjectSupport::InUse)), "~objects.1", 2),
-            (Entry::Revocation(revocation.clone(), false), revoked, 0),
-            (Entry::Revocation(revocation, true), revoked, 1),
         ] {
             assert_eq!(encode(entry.clone()), op(name, weight));
             assert_eq!(Entry::decode(op(name, weight)), Some(entry));

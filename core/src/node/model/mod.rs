@@ -13,4 +13,3 @@ pub(super) mod roster;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod stored_state;
-pub(super) mod version;

@@ -33,10 +33,9 @@ impl ClientKey {
     }
 
     /// Names the entry node in a request, if a client of another node can have the same addresses.
-    /// `node` is the gossip address, or `None` for a standalone node.
-    pub(crate) fn write_entry(fields: &mut Fields, source: IpAddr, node: Option<IpAddr>) {
+    /// `node` is the gossip address.
+    pub(crate) fn write_entry(fields: &mut Fields, source: IpAddr, node: IpAddr) {
         if is_local(source) {
-            let node = node.unwrap_or(IpAddr::from([0; 4]));
             fields.push(ENTRY_HEADER.as_bytes(), node.to_string().as_bytes());
         }
     }

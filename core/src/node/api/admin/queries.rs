@@ -77,9 +77,7 @@ struct Query {
     /// The nodes that have not been asked yet.
     queued_nodes: VecDeque<Member>,
     /// The nodes that have been asked and have not responded.
-    awaited_nodes: BTreeMap<String, Member>,
-    /// For each node that lacks the query, the index of the fallback that it is asked instead.
-    fallback_indexes: BTreeMap<String, usize>,
+    awaited_nodes: BTreeMap<String, InstanceId>,
     missing_nodes: MissingNodes,
     deadline: Instant,
 }
@@ -139,7 +137,6 @@ impl Queries {
             missing_nodes,
             queued_nodes: members.into(),
             awaited_nodes: BTreeMap::new(),
-            fallback_indexes: BTreeMap::new(),
             deadline: now + limits.status_remote_timeout,
             request,
         };
@@ -192,13 +189,9 @@ impl Queries {
             let soon = now + self.config.limits.status_timeout;
             let due =
                 if state == State::Suspect { soon.min(query.deadline) } else { query.deadline };
-            query.awaited_nodes.insert(node.clone(), (node.clone(), instance, addr, state));
+            query.awaited_nodes.insert(node.clone(), instance);
             self.peer_requests_in_flight += 1;
-            let fallback = query
-                .fallback_indexes
-                .get(&node)
-                .and_then(|at| query.job.fallback_request_target(*at));
-            let target = fallback.unwrap_or_else(|| query.job.peer_request_target());
+            let target = query.job.peer_request_target();
             self.actions.push_back(Action::QueryPeer {
                 query: id,
                 node,
@@ -233,29 +226,19 @@ impl Queries {
 impl Query {
     /// Merges another node's part, or records why it is missing.
     fn add_peer_part(&mut self, node: String, result: Result<(u16, Bytes), Reason>) {
-        let Some(member) = self.awaited_nodes.remove(&node) else {
+        let Some(instance) = self.awaited_nodes.remove(&node) else {
             return debug_assert!(false, "{node} was not asked");
         };
-        let fallback = self.fallback_indexes.remove(&node);
         let absence = match (result, &mut self.job) {
-            (Ok((200, json)), Job::Cluster(job)) => {
-                job.query.merge_json(member.1, fallback, &json).err()
-            }
+            (Ok((200, json)), Job::Cluster(job)) => job.query.merge_json(instance, &json).err(),
             (Ok((400 | 404, _)), _) => Some(MissingReason::Unsupported),
             (Ok((503, _)), _) => Some(MissingReason::Overloaded),
             (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(MissingReason::Timeout),
             (Ok(_), _) => Some(MissingReason::Failed),
             (Err(_), _) => Some(MissingReason::Unreachable),
         };
-        let next = match fallback {
-            None => matches!(absence, Some(MissingReason::Unsupported)).then_some(0),
-            Some(index) => absence.is_none().then_some(index + 1),
-        };
-        if let Some(next) = next.filter(|next| self.job.fallback_request_target(*next).is_some()) {
-            self.fallback_indexes.insert(node, next);
-            self.queued_nodes.push_back(member);
-        } else {
-            self.missing_nodes.extend(absence.map(|absence| (node, absence)));
+        if let Some(absence) = absence {
+            self.missing_nodes.insert(node, absence);
         }
     }
 

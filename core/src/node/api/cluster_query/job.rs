@@ -18,7 +18,7 @@ use core::fmt::Debug;
 /// A parsed query, and the part of its result that has been collected so far.
 #[derive(Clone, Debug)]
 pub enum Job {
-    /// A query to one node, whose result is a released report.
+    /// A query to one node, whose result is a report.
     Status(Box<StatusQuery>),
     /// A query to all nodes.
     Cluster(ClusterJob),
@@ -75,14 +75,6 @@ impl Job {
             }
             Self::Cluster(job) => job.peer_request_target.clone(),
         }
-    }
-
-    /// Returns the request target for one of the query's [fallbacks](ClusterQuery::FALLBACKS).
-    pub(in crate::node) fn fallback_request_target(&self, index: usize) -> Option<String> {
-        let Self::Cluster(job) = self else { return None };
-        // The nodes that need a fallback cannot filter by tenant.
-        let name = job.query.fallback(index).filter(|_| job.tenant.is_none());
-        name.map(|name| format!("{PREFIX}{PART_PREFIX}{name}"))
     }
 
     pub(in crate::node) fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>) {
@@ -144,7 +136,7 @@ impl Clone for Box<dyn AnyQuery> {
     }
 }
 
-/// Adds the parameter `tenant` to a request target. Older nodes refuse it as unknown.
+/// Adds the parameter `tenant` to a request target.
 fn with_tenant(target: &str, tenant: Option<&str>) -> String {
     let Some(name) = tenant else { return target.into() };
     let separator = if target.contains('?') { '&' } else { '?' };
@@ -156,17 +148,11 @@ fn with_tenant(target: &str, tenant: Option<&str>) -> String {
 pub(in crate::node) trait AnyQuery: Any + Debug + Send + Sync {
     fn clone_box(&self) -> Box<dyn AnyQuery>;
     fn queries_workers(&self) -> bool;
-    fn fallback(&self, index: usize) -> Option<&'static str>;
     fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>);
     fn gather_node(&mut self, node: &NodeView<'_>, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
-    fn merge_json(
-        &mut self,
-        from: InstanceId,
-        fallback: Option<usize>,
-        json: &[u8],
-    ) -> Result<(), MissingReason>;
+    fn merge_json(&mut self, from: InstanceId, json: &[u8]) -> Result<(), MissingReason>;
     /// Returns the whole result for an operator, or this node's part for another node.
     fn finish(
         self: Box<Self>,
@@ -185,10 +171,6 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         Q::QUERIES_WORKERS
     }
 
-    fn fallback(&self, index: usize) -> Option<&'static str> {
-        Q::FALLBACKS.get(index).copied()
-    }
-
     fn gather_worker(&mut self, worker: &dyn WorkerView, cx: &Context<'_>) {
         self.1 = self.0.gather_worker(worker, cx);
     }
@@ -204,19 +186,10 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         }
     }
 
-    fn merge_json(
-        &mut self,
-        from: InstanceId,
-        fallback: Option<usize>,
-        json: &[u8],
-    ) -> Result<(), MissingReason> {
-        let other = match fallback.and_then(|index| self.fallback(index)) {
-            Some(query) => Q::read_fallback(query, json),
-            None => NodePart::read(json),
-        };
-        let other = other.ok_or(MissingReason::Failed)?;
+    fn merge_json(&mut self, from: InstanceId, json: &[u8]) -> Result<(), MissingReason> {
+        let other: NodePart<_> = serde_json::from_slice(json).or(Err(MissingReason::Failed))?;
         // Another node can take over the address of a member that has not been declared dead yet.
-        if other.boot.is_some_and(|instance| instance != from.0) {
+        if other.boot != from.0 {
             return Err(MissingReason::Unreachable);
         }
         self.0.merge(&mut self.1, other.part);
@@ -231,9 +204,8 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
     ) -> JsonResponse {
         let (query, part) = *self;
         if cx.request.is_from_peer() {
-            let instance = node.cluster.gossip.map(|gossip| gossip.me().boot.0);
             return response::peer_response(&NodePart {
-                boot: instance,
+                boot: node.config.instance_id.0,
                 complete: missing.is_empty(),
                 part,
             });

@@ -38,9 +38,6 @@ pub(in crate::node) trait ClusterQuery:
     /// Whether to wait for the workers, which first report their traffic and then their part.
     const QUERIES_WORKERS: bool = true;
 
-    /// The queries whose parts are requested in turn from an older node that lacks this query.
-    const FALLBACKS: &[&str] = &[];
-
     /// A partial result. Nodes exchange it as JSON of at most [`PART_MAX_BYTES`], so it must
     /// tolerate the missing and unknown fields of other versions.
     type Part: Clone + Debug + Default + Serialize + DeserializeOwned + Send + Sync + 'static;
@@ -56,11 +53,6 @@ pub(in crate::node) trait ClusterQuery:
 
     /// Completes one node's part. `part` holds the merged parts of the node's workers.
     fn gather_node(&self, _node: &NodeView<'_>, _cx: &Context<'_>, _part: &mut Self::Part) {}
-
-    /// Converts an older node's response to one of the [`FALLBACKS`](Self::FALLBACKS).
-    fn read_fallback(_query: &str, _json: &[u8]) -> Option<response::NodePart<Self::Part>> {
-        None
-    }
 
     /// Adds the part of another worker or node. Parts arrive in any order. A peer can send any
     /// value, so this method must not panic and must keep `part` bounded.

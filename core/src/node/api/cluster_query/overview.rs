@@ -44,7 +44,7 @@ pub(in crate::node) struct Certificate {
 
 #[derive(Serialize)]
 struct Fields<'a> {
-    cluster: Option<&'a str>,
+    cluster: &'a str,
     endpoints: usize,
     total: usize,
     nodes: Vec<Row>,
@@ -55,7 +55,7 @@ struct Row {
     id: String,
     state: &'static str,
     age_seconds: Option<u64>,
-    address: Option<SocketAddr>,
+    address: SocketAddr,
     version: Option<String>,
     endpoints: usize,
     health: Option<Health>,
@@ -132,7 +132,7 @@ impl ClusterQuery for Overview {
             endpoints: member.endpoints,
         };
         Ok(Fields {
-            cluster: node.cluster.gossip.map(crate::cluster::gossip::Machine::cluster),
+            cluster: node.cluster.gossip.cluster(),
             endpoints: node.routes.len(),
             total,
             nodes: members.into_iter().take(self.limit).map(row).collect(),

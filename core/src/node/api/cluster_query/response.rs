@@ -4,7 +4,6 @@ use super::{Context, PART_MAX_BYTES};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::{self, Envelope, MissingNode, MissingReason};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// An HTTP status code and a JSON body.
@@ -25,21 +24,11 @@ pub(in crate::node) struct QueryError {
 /// One node's response to the node that merges the parts.
 #[derive(Serialize, Deserialize)]
 pub(in crate::node) struct NodePart<T> {
-    /// The responding node's instance ID. Nodes before version 0.1.3 do not send it.
-    pub(super) boot: Option<u64>,
+    /// The responding node's instance ID.
+    pub(super) boot: u64,
     /// Whether all workers have contributed.
     pub(super) complete: bool,
     pub(super) part: T,
-}
-
-impl<T: DeserializeOwned> NodePart<T> {
-    pub(in crate::node) fn read(json: &[u8]) -> Option<Self> {
-        serde_json::from_slice(json).ok()
-    }
-
-    pub(in crate::node) fn map<U>(self, convert: impl FnOnce(T) -> U) -> NodePart<U> {
-        NodePart { boot: self.boot, complete: self.complete, part: convert(self.part) }
-    }
 }
 
 impl QueryError {

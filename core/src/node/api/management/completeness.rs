@@ -20,8 +20,7 @@ impl Completeness {
             |age: u64| tx.request.received_at.saturating_sub(age + SETTLING_SECONDS) / DAY_SECONDS;
         // A node that has restarted elsewhere has left its watermark at its former address.
         let is_current = |watermark: &Watermark| {
-            let mut members =
-                node.gossip.into_iter().flat_map(|gossip| gossip.members().chain([gossip.me()]));
+            let mut members = node.gossip.members().chain([node.gossip.me()]);
             node.roster.missing.iter().any(|missing| missing.address == watermark.address)
                 || members.any(|member| {
                     member.state.is_live() && member.addr.to_string() == watermark.address

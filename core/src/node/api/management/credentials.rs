@@ -187,10 +187,6 @@ fn extended_expiry(
         ));
     } else if current.revoked || current.state == "expired" && was_revoked(tx, &current.id) {
         return Err(Error::conflict("this credential was revoked; create a new one"));
-    } else if has_older_node(tx) {
-        let why =
-            "nothing was changed: a node older than 0.1.4 would close the credential's tunnels";
-        return Err(Error::new(409, "unsupported_node", why));
     } else if comparable_expiry(current.expires) <= tx.request.received_at {
         require_capacity(tx, &current.tenant)?;
     }
@@ -213,10 +209,6 @@ fn was_revoked(tx: &Transaction<'_>, id: &str) -> bool {
 /// Returns an expiry in a form that can be compared.
 fn comparable_expiry(expires: Option<u64>) -> u64 {
     expires.unwrap_or(u64::MAX)
-}
-
-fn has_older_node(tx: &Transaction<'_>) -> bool {
-    tx.node.oldest_version.is_some_and(|version| version < [0, 1, 4])
 }
 
 /// Chooses the ID of a credential. An `Idempotency-Key` determines at least its first 12 digits.
@@ -364,10 +356,6 @@ fn to_api(
         creator.actor.clear();
         creator.token_id.clear();
     }
-    let is_unknown = scope == Scope::Read && has_older_node(tx);
-    common.warnings.add("unsupported_node", is_unknown.then_some(SCOPE_UNSUPPORTED_MESSAGE));
-    let is_ignored = plain_names && has_older_node(tx);
-    common.warnings.add("unsupported_node", is_ignored.then_some(PLAIN_NAMES_UNSUPPORTED_MESSAGE));
     let foreign = endpoints.iter().filter_map(|text| tx.parse_tenant_pattern(tenant, text).err());
     common.warnings.add(
         "endpoint_not_owned",
@@ -416,10 +404,6 @@ const SHORTENED_MESSAGE: &str =
     "this credential expires together with the credential that created it";
 const REVOKED_MESSAGE: &str =
     "this credential is revoked; the operator can see why with pico status revocations";
-const SCOPE_UNSUPPORTED_MESSAGE: &str =
-    "nodes older than 0.1.4 refuse credentials with the scope read";
-const PLAIN_NAMES_UNSUPPORTED_MESSAGE: &str =
-    "nodes older than 0.1.4 refuse the plain names of this credential";
 /// The seconds for which an expired credential is always kept. This limits how fast a tenant can
 /// fill the storage.
 const RETENTION: u64 = 24 * 60 * 60;

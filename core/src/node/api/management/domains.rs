@@ -63,7 +63,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     }
     if let Some(parent) = host.strip_prefix("*.") {
         check_wildcard(tx, parent, &endpoint)?;
-        current.map_or_else(|| tx.require_feature_support("wildcard domains"), |_| Ok(()))?;
+        current.map_or_else(|| tx.require_object_support(), |_| Ok(()))?;
     }
     let has_same_owner = |key: &str| {
         split_key(key).1.is_none_or(|tenant| tenant == owning_tenant(endpoint.as_str()))

@@ -1,7 +1,7 @@
 //! The control plane's part of the management API: runs requests, and audits their changes.
 
 use super::peers::Peers;
-use super::{Command, Error, Output, Transaction, WRITE_LOCK_SINCE, audit};
+use super::{Command, Error, Output, Transaction, audit};
 use crate::access::auth::{self, Revocation};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -52,7 +52,7 @@ pub(in crate::node) struct Context<'a> {
     pub(in crate::node) now: Instant,
     pub(in crate::node) config: &'a NodeConfig,
     pub(in crate::node) snapshot: &'a Snapshot,
-    pub(in crate::node) gossip: Option<&'a gossip::Machine>,
+    pub(in crate::node) gossip: &'a gossip::Machine,
     pub(in crate::node) peers: &'a routing::Peers,
     pub(in crate::node) routes: &'a routing::Routes,
     pub(in crate::node) history: Option<&'a History>,
@@ -179,11 +179,6 @@ impl Management {
                     audit_entry.and_then(|entry| self.audit(request, node.config, entry, records)),
                 );
                 written.extend(required_records);
-                if written.iter().any(|record| record.kind.is_managed_object())
-                    && node.oldest_version.is_some_and(|version| version < WRITE_LOCK_SINCE)
-                {
-                    output.add_warning("unsupported_node", UNORDERED_MESSAGE);
-                }
                 if request.caller.tenant().is_none() && !is_about_nodes {
                     if !records.has_storage() {
                         output.add_warning("not_durable", NOT_DURABLE_MESSAGE);
@@ -334,7 +329,7 @@ impl Management {
     }
 
     /// Returns whether another node advertises that it has managed objects.
-    pub(in crate::node) fn is_used_by_peers(&self) -> bool {
+    fn is_used_by_peers(&self) -> bool {
         self.peers.any_advertises(ObjectSupport::InUse)
     }
 
@@ -376,5 +371,3 @@ const NOT_DURABLE_MESSAGE: &str =
     "this node has no state-dir, so objects are lost when all nodes stop";
 const STALE_MESSAGE: &str =
     "some nodes were unreachable, and may have a later version of this object";
-const UNORDERED_MESSAGE: &str =
-    "a simultaneous change on a node older than 0.1.4 can replace this one; upgrade all nodes";

@@ -85,7 +85,3 @@ impl core::fmt::Debug for Command {
 
 /// The headers that handlers read. Others are dropped, because they include the token.
 const HEADERS: [&[u8]; 5] = [b"accept", b"host", b"idempotency-key", b"if-match", b"if-none-match"];
-/// The first version whose nodes acquire the write lock to change objects.
-pub(in crate::node) const WRITE_LOCK_SINCE: [u32; 3] = [0, 1, 4];
-/// The first version with public ports and wildcard domains.
-pub(in crate::node) const PORTS_MIN_VERSION: [u32; 3] = [0, 1, 4];

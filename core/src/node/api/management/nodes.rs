@@ -38,8 +38,7 @@ pub(in crate::node) fn forget(tx: &mut Transaction<'_>) -> Result<Output, Error>
 }
 
 fn is_live(tx: &Transaction<'_>, name: &str) -> bool {
-    let mut members =
-        tx.node.gossip.into_iter().flat_map(|gossip| gossip.members().chain([gossip.me()]));
+    let mut members = tx.node.gossip.members().chain([tx.node.gossip.me()]);
     members.any(|member| {
         member.state.is_live() && (member.id.as_str() == name || member.addr.to_string() == name)
     })

@@ -126,14 +126,11 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     Ok(Output::deleted())
 }
 
-/// Returns whether a deletion asks to end the port's connections, which all nodes must support.
+/// Returns whether a deletion asks to end the port's connections.
 fn wants_disconnect(tx: &Transaction<'_>) -> Result<bool, Error> {
     let mut parameters = tx.parameters()?;
     let is_wanted = parameters.take_parsed("disconnect")?.unwrap_or(false);
     parameters.reject_unknown()?;
-    if is_wanted && tx.node.oldest_version.is_some_and(|version| version < DISCONNECT_MIN_VERSION) {
-        return Err(Error::new(409, "unsupported_node", CANNOT_DISCONNECT_MESSAGE));
-    }
     Ok(is_wanted)
 }
 
@@ -244,7 +241,7 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
             );
             return Err(Error::invalid("port", why));
         }
-        tx.require_feature_support("public ports")?;
+        tx.require_object_support()?;
     }
     let tenant = owning_tenant(tx, &target);
     let mut entry = read_entry(tx, number);
@@ -431,8 +428,6 @@ fn unreachable_reason(
             "the port rejects all clients, because {why}; give {id} a rule with only access: \
              public and networks"
         ))
-    } else if tx.has_older_node() {
-        Some("the port is closed on the nodes that are older than 0.1.4".into())
     } else {
         bind_failure_message(number, live_bind_failures(&tx.index.ports, nodes))
     }
@@ -448,9 +443,6 @@ fn bind_failure_message<'a>(
 
 /// The number of further ports that an error suggests.
 const SUGGESTED_PORT_COUNT: usize = 16;
-const DISCONNECT_MIN_VERSION: [u32; 3] = [0, 1, 5];
-const CANNOT_DISCONNECT_MESSAGE: &str = "nothing was changed: a node is too old to end a port's \
-    connections; omit disconnect, or upgrade all nodes to 0.1.5 or later";
 const INVALID_PROTOCOLS_MESSAGE: &str = "expected tcp, udp or both";
 const CONFLICT_MESSAGE: &str = "the port is closed, because the sides of a partition gave it to \
     different endpoints or tenants; assign it again, or delete it";

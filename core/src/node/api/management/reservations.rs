@@ -122,7 +122,7 @@ pub(super) fn free_ports(tx: &Transaction<'_>) -> Result<Vec<u16>, Error> {
 fn choose_free_ports(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
     let first = port_range(tx)?.pool().first().copied().unwrap_or_default();
     let mut free = free_ports(tx)?;
-    tx.require_feature_support("public ports")?;
+    tx.require_object_support()?;
     let is_run = |numbers: &&[u16]| {
         numbers.first().zip(numbers.last()).is_some_and(|(a, b)| usize::from(b - a) < count)
     };

@@ -1,12 +1,11 @@
 //! How a change of one rule interacts with the other rules (`spec/management.md`).
 
 use super::{Body, Error, Output, Transaction, access_review, summarize};
-use crate::access::endpoints::keys::{INHERIT_SINCE, RuleKeys};
+use crate::access::endpoints::keys::RuleKeys;
 use crate::access::endpoints::rule::Inheritance;
 use crate::access::endpoints::{Authentication, EndpointPattern, Rule, Rules};
 use crate::basics::prelude::*;
 use crate::cluster::management::{Registry, owning_tenant, tenant_rule_records};
-use crate::node::model::config::SecurityLevel;
 
 /// Returns the node's rules as they are once the rule for `pattern` has these keys, or is deleted.
 pub(super) fn rules_after(
@@ -22,7 +21,7 @@ pub(super) fn rules_after(
     snapshot.rules.with_managed_rule(pattern.as_str(), rule).with_tokens(snapshot.requires_tokens)
 }
 
-/// At level 2, refuses a change after which a rule has only a denylist, if the rule would then
+/// Refuses a change after which a rule has only a denylist, if the rule would then
 /// inherit the grants of a wider rule. Such a rule inherits even with `"inherit": false`.
 pub(super) fn reject_inherited_grants(
     tx: &Transaction<'_>,
@@ -31,8 +30,7 @@ pub(super) fn reject_inherited_grants(
     new: &RuleKeys,
 ) -> Result<(), Error> {
     let rules = &tx.node.snapshot.rules;
-    if tx.node.config.security_level >= SecurityLevel::Two
-        && new.inheritance() == Inheritance::Implied
+    if new.inheritance() == Inheritance::Implied
         && rules.find_file_rule(pattern.as_str()).is_none()
         && let Some(old) = old.and_then(|old| compile(tx, pattern, old))
         && rules.replaced_by(&old).is_some_and(|wider| has_grants(wider) || wider.passthrough)
@@ -43,48 +41,35 @@ pub(super) fn reject_inherited_grants(
 }
 
 /// Sets `inherit` for a request that does not state it, so that the change adds to the other rules.
-/// Returns a warning if an older node prevents that.
 pub(super) fn default_inherit(
     tx: &Transaction<'_>,
     pattern: &EndpointPattern,
     old: Option<&RuleKeys>,
     new: &mut RuleKeys,
-) -> Result<Option<&'static str>, Error> {
+) -> Result<(), Error> {
     if Body::parse(&tx.request.body)?.has("inherit") {
-        return Ok(None);
+        return Ok(());
     }
     new.inherit = old.is_some_and(|old| old.inherit);
     if new.inherit || old == Some(&*new) {
-        return Ok(None);
+        return Ok(());
     }
-    let rules = &tx.node.snapshot.rules;
-    let is_strict = tx.node.config.security_level >= SecurityLevel::Two;
-    let has_older_node = tx.node.oldest_version.is_some_and(|version| version < INHERIT_SINCE);
-    let replaced_by = |keys: &RuleKeys| rules.replaced_by(&compile(tx, pattern, keys)?);
-    let is_overridden = rules.find_file_rule(pattern.as_str()).is_some();
     if new.inheritance() == Inheritance::Implied {
-        new.inherit = is_strict && !has_older_node;
-        return Ok(None);
+        new.inherit = true;
+        return Ok(());
     }
     // A new restriction must not revive the grants of a rule that has had no effect.
+    let is_overridden = tx.node.snapshot.rules.find_file_rule(pattern.as_str()).is_some();
     if is_overridden
         && old.and_then(|old| compile(tx, pattern, old)).as_ref().is_some_and(has_grants)
     {
-        return if is_strict { Err(Error::conflict(STILL_OVERRIDDEN_MESSAGE)) } else { Ok(None) };
+        return Err(Error::conflict(STILL_OVERRIDDEN_MESSAGE));
     }
-    let was_ban = old.is_some_and(|old| old.inheritance() == Inheritance::Implied);
-    let should_inherit = was_ban || is_overridden || is_strict && old.is_none();
-    if !should_inherit || !has_older_node {
-        new.inherit = should_inherit;
-        Ok(None)
-    } else if is_strict && (was_ban || is_overridden || replaced_by(new).is_some()) {
-        Err(Error::new(409, "unsupported_node", CANNOT_INHERIT_MESSAGE))
-    } else {
-        Ok(Some(NOT_INHERITED_MESSAGE))
-    }
+    new.inherit = is_overridden || old.is_none_or(|old| old.inheritance() == Inheritance::Implied);
+    Ok(())
 }
 
-/// At level 2, refuses new credentials for an endpoint that the endpoints file would keep public.
+/// Refuses new credentials for an endpoint that the endpoints file would keep public.
 pub(super) fn reject_ignored_credentials(
     tx: &Transaction<'_>,
     pattern: &EndpointPattern,
@@ -96,8 +81,7 @@ pub(super) fn reject_ignored_credentials(
         rule.is_some_and(|rule| rule.states_access() && rule.authentication.is_required(true))
     };
     let in_file = tx.node.snapshot.file_rules.combine(pattern.as_str());
-    if tx.node.config.security_level >= SecurityLevel::Two
-        && new.inherit
+    if new.inherit
         && in_file.is_some_and(|rule| *rule.authentication() == Authentication::Public)
         && requires_credentials(new)
         && !old.is_some_and(requires_credentials)
@@ -198,10 +182,6 @@ fn compile(tx: &Transaction<'_>, pattern: &EndpointPattern, keys: &RuleKeys) -> 
     keys.compile(pattern.clone(), tx.node.snapshot.requires_tokens).ok()
 }
 
-const NOT_INHERITED_MESSAGE: &str = "this rule is not combined with other rules, because a node is \
-    older than 0.1.5; upgrade the node, and then set inherit";
-const CANNOT_INHERIT_MESSAGE: &str = "nothing was changed: a node older than 0.1.5 cannot combine \
-    this rule with other rules; upgrade the node, or set inherit to false (--unset inherit)";
 const STARTS_INHERITING_MESSAGE: &str = "nothing was changed: a rule with only a denylist would \
     inherit the wider rule's access; set inherit to accept that, or also set access or networks";
 const STILL_OVERRIDDEN_MESSAGE: &str = "nothing was changed: the server's endpoints file overrides \

@@ -63,14 +63,11 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.message))?;
     let old = entry.object.as_ref();
     rule_effects::reject_inherited_grants(tx, &pattern, old, &rule)?;
-    let not_inherited = rule_effects::default_inherit(tx, &pattern, old, &mut rule)?;
+    rule_effects::default_inherit(tx, &pattern, old, &mut rule)?;
     rule_effects::reject_ignored_credentials(tx, &pattern, old, &rule)?;
     // A node closes an endpoint whose rule has an unknown key.
-    let is_unknown = |key: &&Key| {
-        tx.node
-            .oldest_version
-            .is_some_and(|version| version.max(RULES_MIN_VERSION) < key.since_version)
-    };
+    let is_unknown =
+        |key: &&Key| tx.node.oldest_version.is_some_and(|version| version < key.since_version);
     // A stored key must not prevent other changes, such as the removal of a user.
     let is_added = |key: &&Key| key.is_set(&rule) && !old.is_some_and(|old| key.is_set(old));
     if let Some(key) = KEYS.iter().filter(is_unknown).find(is_added) {
@@ -87,9 +84,6 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     rule_effects::review_access(tx, &pattern, entry.object.as_ref(), Some(&rule))?;
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
     let mut output = Output::new(&to_api(tx, key, entry)?).with_created_status(is_new);
-    if let Some(text) = not_inherited {
-        output.add_warning("unsupported_node", text);
-    }
     if let Some(text) = exceptions {
         output.add_warning("rule_gap", &text);
     }
@@ -260,8 +254,6 @@ fn to_api(
     Ok(all)
 }
 
-/// The first version with managed rules. Every change is refused while an earlier one is live.
-const RULES_MIN_VERSION: [u32; 3] = [0, 1, 3];
 const NO_PROVIDER_MESSAGE: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
 const CLOSED_MESSAGE: &str = "this rule admits nobody, because the tenant that took over its name \
     was deleted; set its users or its access again, or delete it";

@@ -1,7 +1,7 @@
 //! One request's view of the objects, and its writes.
 
 use super::peers::Peers;
-use super::{Body, Command, Context, Error, Output, PORTS_MIN_VERSION};
+use super::{Body, Command, Context, Error, Output};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -180,7 +180,7 @@ impl<'a> Transaction<'a> {
         let why = match (self.caller_tenant(), self.records.shares_secrets()) {
             (Some(_), _) => "a node of the server would not enforce this; ask its operator".into(),
             (None, true) => format!(
-                "node {peer} would not enforce this object; upgrade all nodes to 0.1.3 or later"
+                "node {peer} would not enforce this object, because it has not finished starting; retry"
             ),
             (None, false) => format!(
                 "node {peer} would not enforce this object, because objects are replicated only \
@@ -188,24 +188,6 @@ impl<'a> Transaction<'a> {
             ),
         };
         Err(Error::new(409, "unsupported_node", format!("nothing was changed: {why}")).transient())
-    }
-
-    /// Returns whether a live node predates public ports and wildcard domains.
-    pub(super) fn has_older_node(&self) -> bool {
-        self.node.oldest_version.is_some_and(|version| version < PORTS_MIN_VERSION)
-    }
-
-    /// Fails unless all nodes support `feature`, which is public ports or wildcard domains.
-    pub(super) fn require_feature_support(&self, feature: &str) -> Result<(), Error> {
-        let why = format!(
-            "nothing was changed: a node is too old for {feature}; the server's operator must \
-             upgrade all nodes to 0.1.4 or later"
-        );
-        if self.has_older_node() {
-            Err(Error::new(409, "unsupported_node", why))
-        } else {
-            self.require_object_support()
-        }
     }
 
     /// Fails if the caller is a tenant who may not create another object. `exists` has an item for

@@ -7,13 +7,12 @@ use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
 use crate::cluster::api::MissingReason;
 use crate::cluster::api::management::Warnings;
-use crate::cluster::gossip;
+use crate::cluster::gossip::{self, Member};
 use crate::node::api::admin::{Caller, queries};
 use crate::node::api::cluster_query::response::MissingNodes;
 use crate::node::api::management::summarize;
 use crate::node::model::clocks::Clocks;
 use crate::node::model::roster::{Absence, MissingNode, Roster};
-use crate::node::model::version::version;
 use crate::routing::Peers;
 
 /// The cluster as one node observes it at one moment.
@@ -21,8 +20,7 @@ pub(in crate::node) struct ClusterView<'a> {
     pub(in crate::node) now: Instant,
     /// The name of this node.
     pub(in crate::node) node_name: &'a str,
-    /// The gossip state machine, or `None` if the node is in no cluster.
-    pub(in crate::node) gossip: Option<&'a gossip::Machine>,
+    pub(in crate::node) gossip: &'a gossip::Machine,
     /// The other live nodes.
     pub(in crate::node) peers: &'a Peers,
     pub(in crate::node) roster: Roster,
@@ -30,6 +28,8 @@ pub(in crate::node) struct ClusterView<'a> {
     pub(in crate::node) responsive_nodes: BTreeSet<InstanceId>,
     /// The names of the live nodes that reject this node's handshakes.
     pub(in crate::node) rejecting_nodes: BTreeSet<String>,
+    /// A node that has recently been refused because it is too old.
+    pub(in crate::node) outdated_node: Option<&'a str>,
     /// The failure of each seed, if this node is isolated.
     pub(in crate::node) join_failures: Vec<String>,
     /// Whether this node may still lack the changes of a node that was missing.
@@ -40,7 +40,7 @@ pub(in crate::node) struct ClusterView<'a> {
 
 impl<'a> ClusterView<'a> {
     pub(in crate::node) fn clocks(&self) -> Clocks<'a> {
-        Clocks::new(self.now, self.node_name, self.gossip)
+        Clocks::new(self.now, self.gossip)
     }
 
     /// Returns the number of nodes that are likely to contribute to a cluster-wide query.
@@ -50,20 +50,8 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the lowest version of Pico that another live node reports.
     pub(in crate::node) fn oldest_version(&self) -> Option<[u32; 3]> {
-        let members = self.gossip?.views().map(|view| view.member);
-        members.filter(|member| member.state.is_live()).filter_map(version).min()
-    }
-
-    /// Iterates over the names of the live nodes whose version is below `minimum`.
-    pub(in crate::node) fn nodes_older_than(
-        &self,
-        minimum: [u32; 3],
-    ) -> impl Iterator<Item = &str> {
-        let members = self.gossip.into_iter().flat_map(gossip::Machine::members);
-        let older = members.filter(move |member| {
-            member.state.is_live() && version(member).is_some_and(|own| own < minimum)
-        });
-        older.map(|member| member.id.as_str())
+        let members = self.gossip.views().map(|view| view.member);
+        members.filter(|member| member.state.is_live()).filter_map(Member::version).min()
     }
 
     /// Returns the other nodes that a cluster-wide query asks, and the known nodes that are missing.
@@ -85,8 +73,9 @@ impl<'a> ClusterView<'a> {
                 Some((if is_hidden { "seed".into() } else { node.name.clone() }, reason))
             })
             .collect();
-        let members = self.gossip.into_iter().flat_map(gossip::Machine::members);
-        let members = members
+        let members = self
+            .gossip
+            .members()
             .filter(|member| {
                 roster.state_of(member).is_live() && !missing.contains_key(member.id.as_str())
             })

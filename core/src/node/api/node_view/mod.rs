@@ -40,7 +40,7 @@ pub(in crate::node) struct NodeView<'a> {
     pub(in crate::node) agents: &'a dyn AgentProtection,
     pub(in crate::node) health: &'a dyn UpstreamHealth,
     pub(in crate::node) records: &'a records::Machine,
-    pub(in crate::node) management: Option<&'a Management>,
+    pub(in crate::node) management: &'a Management,
     /// The revocations that have not expired.
     pub(in crate::node) revocations: &'a Index,
     pub(in crate::node) history: Option<&'a History>,
@@ -118,11 +118,10 @@ impl<'a> NodeView<'a> {
 
     /// Returns whether an endpoint has a tunnel on a node that this node cannot reach.
     pub(in crate::node) fn is_cut_off_from(&self, endpoint: &RouteKey) -> bool {
-        self.cluster.gossip.is_some()
-            && self.routes.upstreams(endpoint).iter().any(|upstream| match upstream.place {
-                Target::Node(node) => !self.cluster.responsive_nodes.contains(&node),
-                Target::Tunnel { .. } => false,
-            })
+        self.routes.upstreams(endpoint).iter().any(|upstream| match upstream.place {
+            Target::Node(node) => !self.cluster.responsive_nodes.contains(&node),
+            Target::Tunnel { .. } => false,
+        })
     }
 
     /// Returns whether an endpoint was only a test of `pico doctor`, which no list shows. Any agent
@@ -143,13 +142,11 @@ impl<'a> NodeView<'a> {
 
     /// Iterates over the names of the live nodes that do not enforce managed objects.
     pub(in crate::node) fn nodes_without_object_support(&self) -> impl Iterator<Item = &str> {
-        let management = self.management.into_iter();
-        management
-            .flat_map(|management| management.peers().without_object_support(self.cluster.peers))
+        self.management.peers().without_object_support(self.cluster.peers)
     }
 
-    pub(in crate::node) fn ports(&self) -> Option<&'a PortIndex> {
-        self.management.map(|management| &management.index().ports)
+    pub(in crate::node) fn ports(&self) -> &'a PortIndex {
+        &self.management.index().ports
     }
 
     /// Iterates over the live nodes that cannot listen on a port, with each cause and its ports.
@@ -157,7 +154,7 @@ impl<'a> NodeView<'a> {
         &self,
     ) -> impl Iterator<Item = (&str, &str, &BTreeSet<u16>)> {
         let nodes = (self.cluster.node_name, Some(self.cluster.peers));
-        self.ports().into_iter().flat_map(move |ports| live_bind_failures(ports, nodes))
+        live_bind_failures(self.ports(), nodes)
     }
 
     /// Returns whether writes to storage fail or hang.

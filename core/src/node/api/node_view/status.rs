@@ -80,14 +80,15 @@ impl NodeView<'_> {
     }
 
     fn node_status(&self) -> NodeStatus {
-        let gossip = self.cluster.gossip.map(|gossip| GossipStatus {
+        let gossip = self.cluster.gossip;
+        let gossip = GossipStatus {
             cluster: gossip.cluster().into(),
             me: gossip.me().clone(),
             counts: gossip.counts(),
             states: self.member_states(gossip),
             health: gossip.health(),
             lag: gossip.lag(),
-        });
+        };
         let endpoints = self.routes.len();
         NodeStatus {
             ready: self.is_ready(),
@@ -112,13 +113,13 @@ impl NodeView<'_> {
     }
 
     fn local_endpoint_count(&self) -> usize {
-        let own = self.cluster.gossip.and_then(|gossip| gossip.directory(gossip.me().boot));
+        let own = self.cluster.gossip.directory(self.config.instance_id);
         own.map_or(self.routes.len(), Replica::endpoints)
     }
 
     pub(in crate::node) fn node_rows(&self, paging: &Paging) -> Listing<NodeEntry> {
         let me = self.config.node_id.as_str();
-        let others = self.cluster.gossip.into_iter().flat_map(gossip::Machine::views);
+        let others = self.cluster.gossip.views();
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));
         let mut rows: Vec<(&str, Option<View<'_>>)> = others.collect();
         rows.insert(rows.partition_point(|(id, _)| *id < me), (me, None));
@@ -134,13 +135,12 @@ impl NodeView<'_> {
     }
 
     fn local_node_row(&self) -> NodeEntry {
-        let me = self.cluster.gossip.map(gossip::Machine::me);
         let draining = self.readiness == Readiness::Draining;
         NodeEntry {
             id: self.config.node_id.clone(),
             instance: self.config.instance_id,
             state: if draining { State::Leaving } else { State::Alive },
-            addr: me.map(|me| me.addr),
+            addr: self.cluster.gossip.me().addr,
             version: Some(self.config.build_info.version.into()),
             is_local: true,
             endpoints: self.local_endpoint_count(),
@@ -153,12 +153,12 @@ impl NodeView<'_> {
     fn peer_row(&self, view: View<'_>) -> NodeEntry {
         let View { member, since, rtt } = view;
         let program = member.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM);
-        let directory = self.cluster.gossip.and_then(|gossip| gossip.directory(member.boot));
+        let directory = self.cluster.gossip.directory(member.boot);
         NodeEntry {
             id: member.id.as_str().into(),
             instance: member.boot,
             state: member.state,
-            addr: Some(member.addr),
+            addr: member.addr,
             version: program.map(|(_, text)| String::from(&**text)),
             is_local: false,
             endpoints: directory.map_or(0, Replica::endpoints),

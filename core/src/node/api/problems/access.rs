@@ -3,8 +3,6 @@
 use super::list::List;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::audience::{Condition, Requirement, Source};
-use crate::access::endpoints::keys::{INHERIT_SINCE, LEVEL_THREE_SINCE};
-use crate::access::endpoints::rule::Inheritance;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::management::owning_tenant;
@@ -12,7 +10,6 @@ use crate::node::api::audience::{PUBLIC_AGENT_ADVICE, UNDECLARED_ADVICE, Way};
 use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::AgentAccess;
-use crate::node::model::config::SecurityLevel;
 use crate::protocols::protection::Restriction;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use serde::{Deserialize, Serialize};
@@ -241,43 +238,6 @@ fn is_open(node: &NodeView<'_>, rule: &Rule) -> bool {
         && effective.is_none_or(|rule| !rule.authentication().is_required(snapshot.requires_tokens))
 }
 
-/// Adds the live nodes that predate protections on which this node's users may rely.
-pub(super) fn check_older_nodes(list: &mut List, node: &NodeView<'_>) {
-    let names: Vec<_> = node.cluster.nodes_older_than(LEVEL_THREE_SINCE).collect();
-    let rules =
-        || node.registry().rules.iter().map(|(_, rule)| rule).chain(node.snapshot.rules.file());
-    let has_new_key = || rules().any(|rule| rule.protected_paths.is_partial());
-    let needs_upgrade = [
-        ("security-level", NO_LEVEL_THREE_MESSAGE, node.access().is_closed_by_default()),
-        ("protected-paths", NO_PROTECTED_PATHS_MESSAGE, !names.is_empty() && has_new_key()),
-    ];
-    for (reason, message, _) in needs_upgrade.into_iter().filter(|(.., applies)| *applies) {
-        let problem = Problem::new(Kind::ProtectionNotEnforced, message).error_if(true);
-        let problem = problem.with_reason(reason).with_hint("upgrade the node to 0.1.6 or later");
-        let affected = names.iter().map(|name| AffectedResource::new("node", name));
-        list.add_all(problem, names.len(), affected);
-    }
-    let names: Vec<_> = node.cluster.nodes_older_than(INHERIT_SINCE).collect();
-    if names.is_empty() {
-        return;
-    }
-    let mut add = |reason, is_error, message: &str| {
-        let problem = Problem::new(Kind::ProtectionNotEnforced, message)
-            .error_if(is_error)
-            .with_reason(reason)
-            .with_hint("upgrade the node to 0.1.5 or later");
-        let affected = names.iter().map(|name| AffectedResource::new("node", name));
-        list.add_all(problem, names.len(), affected);
-    };
-    if rules().any(|rule| rule.inheritance == Inheritance::Stated) {
-        add("inherit", true, NO_INHERIT_MESSAGE);
-    }
-    if node.config.security_level >= SecurityLevel::Two {
-        add("security-level", true, NO_LEVEL_MESSAGE);
-    }
-    add("version", false, OLDER_NODE_MESSAGE);
-}
-
 fn add_endpoints(list: &mut List, problem: &Problem, keys: impl Iterator<Item = RouteKey>) {
     for key in keys {
         let mut affected = AffectedResource::new("endpoint", key.id.as_str());
@@ -295,16 +255,3 @@ const SEARCHES_MAX: usize = 100;
 const BLOCKED_HINT: &str = "pico explain ENDPOINT shows the rule or setting behind each condition";
 const RULE_NAME_HINT: &str =
     "write the endpoint ID in the rule, or delete the rule if it is unused";
-const NO_LEVEL_THREE_MESSAGE: &str = "the node cannot enforce security level 3: its own clients \
-    reach its own agents without a declaration, and other nodes refuse the calls that depend on one";
-const NO_PROTECTED_PATHS_MESSAGE: &str =
-    "the node does not know protected-paths, and refuses all clients of the rules with that key";
-const NO_INHERIT_MESSAGE: &str = "the node cannot enforce rules with inherit: it refuses their \
-    clients or, where another rule takes precedence, admits them to its own agents unchecked";
-const NO_LEVEL_MESSAGE: &str = "the node cannot enforce security level 2: its own TCP agents are \
-    reachable without a token, rules created there replace wider rules, it allows takeovers and \
-    shared generated names, and it serves clients even if it lacks the cluster's rules";
-const OLDER_NODE_MESSAGE: &str = "the node is older than 0.1.5: it cannot combine rules, keeps \
-    connections open after their access is withdrawn, erases the rules of plain names with a \
-    tenant, lets caches store restricted responses, passes foreign hosts and API credentials to \
-    sites, and cannot restore one tenant";

@@ -34,9 +34,8 @@ pub(super) fn check_crashes(list: &mut List, node: &NodeView<'_>, cx: &Context<'
 /// name, and only the address stays the same.
 fn current_name<'a>(node: &NodeView<'a>, cx: &Context<'a>, name: &'a str) -> &'a str {
     let id = NodeId::parse(name.as_bytes()).ok();
-    let Some((gossip, crashed)) =
-        node.cluster.gossip.and_then(|gossip| Some((gossip, gossip.last_of(id.as_ref()?)?)))
-    else {
+    let gossip = node.cluster.gossip;
+    let Some(crashed) = id.and_then(|id| gossip.last_of(&id)) else {
         return if node.config.is_single_server(node.cluster.peers) { cx.node_name } else { name };
     };
     let runs = gossip.members().chain([gossip.me()]).filter(|run| run.addr == crashed.addr);

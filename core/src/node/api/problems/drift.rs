@@ -3,7 +3,6 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
-use crate::node::api::management::PORTS_MIN_VERSION;
 use crate::node::api::node_view::NodeView;
 
 /// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
@@ -16,7 +15,7 @@ pub(super) fn check_settings(list: &mut List, nodes: &BTreeMap<String, Digests>)
         let digests = nodes.iter().map(|(name, all)| (name, all.get(key).and_then(Option::as_ref)));
         check_digests(list, (key, contents, SAME_CONTENT_HINT), &digests.collect::<Vec<_>>());
     }
-    // Any other key is compared only among the nodes that report it, which older versions do not.
+    // Any other key is compared only among the nodes that report it.
     let others: BTreeSet<_> = nodes.values().flat_map(BTreeMap::keys).map(String::as_str).collect();
     let others =
         others.into_iter().filter(|key| COMPARED_FILE_KEYS.iter().all(|(file, _)| file != key));
@@ -50,30 +49,30 @@ fn check_digests(
 /// Adds the live nodes that do not enforce this node's managed objects.
 pub(super) fn check_object_support(list: &mut List, node: &NodeView<'_>) {
     let registry = &node.snapshot.registry;
-    let problem = Problem::new(
-        Kind::ObjectsNotEnforced,
-        "the node predates public ports and wildcard domains",
-    )
-    .with_hint("upgrade the node to 0.1.4 or later");
-    for name in node
-        .cluster
-        .nodes_older_than(PORTS_MIN_VERSION)
-        .filter(|_| registry.ports.len() + registry.wildcards.len() > 0)
-    {
-        list.add(problem.clone(), AffectedResource::new("node", name));
-    }
     if registry.tenants.is_empty() && registry.rules.is_empty() && registry.domains.is_empty() {
         return;
     }
     let message = "the node does not enforce tenants, credentials, rules and domains";
     let problem = Problem::new(Kind::ObjectsNotEnforced, message)
-        .with_hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
+        .with_hint("set cluster.keys-file on all nodes");
     for name in node.nodes_without_object_support() {
         list.add(problem.clone(), AffectedResource::new("node", name));
     }
 }
 
-/// The configuration keys that all versions compare, and what they load. A node may omit an unset one.
+/// Adds a node that is too old for the cluster. That node may still serve clients on its own.
+pub(super) fn check_versions(list: &mut List, node: &NodeView<'_>) {
+    let Some(name) = node.cluster.outdated_node else { return };
+    let message = "the node is older than 0.1.6, so the cluster refuses it, and it does not \
+        enforce the cluster's current rules";
+    let problem = Problem::new(Kind::ProtectionNotEnforced, message)
+        .error_if(true)
+        .with_reason("version")
+        .with_hint("upgrade the node, or stop it");
+    list.add(problem, AffectedResource::new("node", name));
+}
+
+/// The configuration keys that name files, and what they load. A node may omit an unset one.
 const COMPARED_FILE_KEYS: [(&str, &str); 8] = [
     ("proxy.endpoints-file", "rules in the endpoints file"),
     ("proxy.auth.keys-file", "token keys"),

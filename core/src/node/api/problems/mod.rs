@@ -23,7 +23,6 @@ use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::problems as api;
 use crate::node::api::cluster_query::overview::{Health, Overview};
-use crate::node::api::cluster_query::response::NodePart;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError, WorkerView};
 use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic;
@@ -67,8 +66,6 @@ pub(in crate::node) struct Part {
 }
 
 impl ClusterQuery for Problems {
-    const FALLBACKS: &[&str] = &["cluster", "traffic"];
-
     type Part = Part;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
@@ -118,14 +115,6 @@ impl ClusterQuery for Problems {
             node.certificates().filter_map(FailedRenewal::from_row).take(RENEWALS_MAX).collect();
         part.digests.insert(cx.node_name.into(), node.config_digests.clone());
         part.files.insert(cx.node_name.into(), node.file_status.clone());
-    }
-
-    fn read_fallback(query: &str, json: &[u8]) -> Option<NodePart<Part>> {
-        Some(if query == "cluster" {
-            NodePart::read(json)?.map(|health| Part { health, ..Part::default() })
-        } else {
-            NodePart::read(json)?.map(|traffic| Part { traffic, ..Part::default() })
-        })
     }
 
     fn merge(&self, part: &mut Part, other: Part) {
@@ -189,7 +178,7 @@ impl Problems {
         drift::check_settings(&mut list, &part.digests);
         drift::check_object_support(&mut list, node);
         tenants::check_plain_names(&mut list, node, unix);
-        access::check_older_nodes(&mut list, node);
+        drift::check_versions(&mut list, node);
         ports::check_ports(&mut list, node, unix);
         self.add_endpoint_and_agent_problems(list, node, cx, part)
     }

@@ -17,7 +17,7 @@ pub(super) fn check_ports(list: &mut List, node: &NodeView<'_>, unix: u64) {
         );
         list.add(problem, AffectedResource::new("node", name));
     }
-    let Some(ports) = node.ports() else { return };
+    let ports = node.ports();
     let message =
         "the sides of a partition gave the port to different endpoints or tenants, so it is closed";
     let problem = Problem::new(Kind::PortContested, message).with_hint(

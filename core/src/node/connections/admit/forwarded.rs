@@ -2,9 +2,9 @@
 
 use super::Admission;
 use crate::access::endpoints::EffectiveRule;
-use crate::node::model::config::SecurityLevel;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::USER_HEADER;
+use crate::protocols::protection::{SECURITY_LEVEL, SECURITY_LEVEL_HEADER};
 use crate::protocols::tcp::call::parse_addresses;
 use crate::routing::{Protocol, RouteKey};
 
@@ -13,20 +13,15 @@ use crate::routing::{Protocol, RouteKey};
 pub(in crate::node) struct EntryChecks {
     /// Whether the node applies managed rules.
     pub(in crate::node) has_objects: bool,
-    /// `None` for a node before version 0.1.5, which also lacks the rule key `inherit`.
-    pub(in crate::node) level: Option<SecurityLevel>,
+    /// False for a node of 0.1.6 below security level 3, which checks less.
+    pub(in crate::node) is_strict: bool,
 }
 
 impl EntryChecks {
     pub(in crate::node) fn from_headers(headers: &Fields) -> Self {
-        let parse = |text: &[u8]| match text {
-            b"1" => SecurityLevel::One,
-            b"2" => SecurityLevel::Two,
-            _ => SecurityLevel::Three,
-        };
         Self {
             has_objects: headers.get(OBJECTS_HEADER).is_some(),
-            level: headers.get(LEVEL_HEADER).map(parse),
+            is_strict: headers.get(SECURITY_LEVEL_HEADER) == Some(SECURITY_LEVEL),
         }
     }
 
@@ -34,8 +29,8 @@ impl EntryChecks {
         if self.has_objects {
             headers.push(OBJECTS_HEADER.as_bytes(), b"1");
         }
-        if let Some(level) = self.level {
-            headers.push(LEVEL_HEADER.as_bytes(), level.number());
+        if self.is_strict {
+            headers.push(SECURITY_LEVEL_HEADER.as_bytes(), SECURITY_LEVEL);
         }
     }
 }
@@ -48,23 +43,20 @@ impl Admission {
         key: &RouteKey,
         head: &RequestHead,
     ) -> bool {
-        let has_level = entry.level >= Some(self.config.security_level);
-        if has_level && (entry.has_objects || self.snapshot.registry.rules.is_empty()) {
+        if entry.is_strict && (entry.has_objects || self.snapshot.registry.rules.is_empty()) {
             return true;
         }
         let rule = self.rule(&key.id, key.protocol != Protocol::Http);
         let rule = rule.as_ref();
         let misses_rule = !entry.has_objects && rule.is_some_and(EffectiveRule::has_managed_rule);
-        let misses_inherit =
-            entry.level.is_none() && rule.is_some_and(EffectiveRule::depends_on_inherit);
-        let misses_level = !has_level && rule.is_some_and(EffectiveRule::depends_on_level);
+        let misses_layer = !entry.is_strict && rule.is_some_and(EffectiveRule::depends_on_level);
         // An entry node names the user only after it has verified a token for the endpoint.
-        let misses_token = !has_level
+        let misses_token = !entry.is_strict
             && key.protocol == Protocol::Tcp
             && self.config.level_requires_tcp_token(rule)
             && head.fields.get(USER_HEADER).is_none()
             && !self.may_be_direct(key, head);
-        !(misses_rule || misses_inherit || misses_level || misses_token)
+        !(misses_rule || misses_layer || misses_token)
     }
 
     /// Returns whether a TCP client has connected to a port at which the endpoint needs no token.
@@ -78,4 +70,3 @@ impl Admission {
 }
 
 const OBJECTS_HEADER: &str = "x-pico-objects";
-const LEVEL_HEADER: &str = "x-pico-security-level";

@@ -88,9 +88,7 @@ impl Admission {
             return Err(Reason::InvalidEndpoint);
         }
         let mut response = self.accept_tunnel_upgrade(request)?;
-        if !self.is_standalone() {
-            node::push_instance_id(&mut response.fields, self.config.instance_id);
-        }
+        node::push_instance_id(&mut response.fields, self.config.instance_id);
         let shortcut = shortcuts::granted_shortcut(&self.config, &request.head.fields);
         let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
         if let Some(shortcut) = shortcut {

@@ -266,7 +266,7 @@ mod tests {
         let mut head = RequestHead::new(method, target, fields);
         let trusted_proxies =
             trusted.then(|| "192.0.2.0/24".parse().unwrap()).into_iter().collect();
-        let config = NodeConfig { node_id: "n".into(), trusted_proxies, ..NodeConfig::minimal() };
+        let config = NodeConfig { node_id: "n".into(), trusted_proxies, ..NodeConfig::for_test() };
         let context = RequestContext {
             config: &config,
             proxies: config.proxies(&config.listed_proxies),

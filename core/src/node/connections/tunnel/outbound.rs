@@ -2,7 +2,7 @@
 //! handshake.
 
 use super::silence::{SilenceDetector, Step};
-use super::streams::{Streams, refusal_reset, refuse_unchecked_call};
+use super::streams::{Streams, refusal_reset};
 use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::memory::{Buffer, BufferOwner};
@@ -16,9 +16,8 @@ use crate::node::connections::admit::EntryChecks;
 use crate::node::connections::connection::{Action, Connection, Role, ShutdownStep};
 use crate::node::connections::shortcuts;
 use crate::node::message::CallId;
-use crate::node::model::config::{NodeConfig, SecurityLevel};
+use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
-use crate::protocols::checked;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel::node::LINK_PATH;
@@ -54,8 +53,6 @@ pub(in crate::node) struct OutboundLink {
     error: Option<DisconnectReason>,
     /// Whether `LinkDown` has been reported to the worker.
     has_reported_down: bool,
-    /// Whether this node has security level 3, and the peer would give unchecked calls to any agent.
-    peer_ignores_marks: bool,
     /// Whether this node applies the cluster's managed rules to the calls that it forwards.
     pub(in crate::node) enforces_objects: bool,
     /// The tenants, which determine the groups of calls.
@@ -89,7 +86,6 @@ impl OutboundLink {
             is_closing_gracefully: false,
             error: None,
             has_reported_down: false,
-            peer_ignores_marks: false,
             enforces_objects: false,
             snapshot,
             config,
@@ -182,13 +178,7 @@ impl OutboundLink {
         };
         let Some(event) = event else { return };
         if let Stage::Open(tunnel) = &self.stage {
-            if self.peer_ignores_marks
-                && let StreamEvent::Request { head, end } = &event
-                && checked::read(&head.fields) == Some(false)
-            {
-                let events = refuse_unchecked_call(*end);
-                self.actions.extend(events.map(|event| Action::ToCaller(call, event)));
-            } else if let Some(input) = self.streams.on_caller_event(call, event, tunnel) {
+            if let Some(input) = self.streams.on_caller_event(call, event, tunnel) {
                 self.send(now, input);
             }
         } else if matches!(event, StreamEvent::Request { .. }) {
@@ -248,8 +238,8 @@ impl OutboundLink {
         let mut more = Fields::with_capacity(1, 32);
         node::push_instance_id(&mut more, self.config.instance_id);
         shortcuts::announce_support(&self.config, &mut more);
-        let level = Some(self.config.security_level);
-        EntryChecks { has_objects: self.enforces_objects, level }.write_headers(&mut more);
+        EntryChecks { has_objects: self.enforces_objects, is_strict: true }
+            .write_headers(&mut more);
         let limits = Arc::clone(&self.config.limits);
         let mut rng = self.seed.fork("key").into_rng();
         let handshake = ClientHandshake::new(now, &mut rng, &self.host, LINK_PATH, &more, limits);
@@ -309,10 +299,7 @@ impl OutboundLink {
     /// the queue.
     fn start_queued_call(&mut self, now: Instant) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
-        // The worker passes each returned call through the checks of `on_caller_event`.
-        if !self.peer_ignores_marks
-            && let Some(inputs) = self.streams.start_next(tunnel)
-        {
+        if let Some(inputs) = self.streams.start_next(tunnel) {
             inputs.for_each(|input| self.send(now, input));
             return true;
         }
@@ -350,8 +337,6 @@ impl OutboundLink {
                 .close_with_error(DisconnectReason::Reason(Reason::NotMine), Reason::NotMine);
         }
         let Some(DialProgress::Upgrading(handshake)) = self.stage.take_handshake() else { return };
-        self.peer_ignores_marks = self.config.security_level >= SecurityLevel::Three
-            && checked::read(&head.fields).is_none();
         let me = self.config.identity();
         let limits = super::link_limits(&self.config.limits);
         let mut tunnel = handshake.into_tunnel(now, &me, &self.seed, limits);

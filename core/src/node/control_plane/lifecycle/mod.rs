@@ -19,7 +19,7 @@ use crate::interface::log_event::LogEvent;
 use crate::node::api::node_view::Readiness;
 use crate::node::message::{Activity, ToWorker};
 use crate::node::model::config::NodeConfig;
-use crate::routing::{Peers, RouteKey, Routes, Target};
+use crate::routing::{PeerHealth, Peers, RouteKey, Routes, Target};
 use evacuation::{AgentsToMove, Evacuation};
 use single_drain::{SingleDrain, Step};
 
@@ -131,7 +131,7 @@ impl Lifecycle {
         self.actions.push_back(Action::History(history::Input::Drain));
         self.actions.push_back(Action::Gossip(gossip::Input::Drain));
         self.broadcast(ToWorker::Ready(false));
-        let is_single = self.config.is_last_node(cx.peers);
+        let is_single = cx.is_last_node();
         if is_single {
             self.drain_as_last_node(cx.now);
         } else {
@@ -160,7 +160,7 @@ impl Lifecycle {
         let Stage::Draining(drain) = &mut self.stage else { return };
         match &mut drain.wait {
             Wait::Agents(evacuation) => {
-                if !self.config.is_last_node(cx.peers) {
+                if !cx.is_last_node() {
                     return evacuation.set_peers(cx.now, cx.routes, cx.peers);
                 }
                 // The other nodes are gone, or stop too, so clients now depend on this node's
@@ -169,7 +169,7 @@ impl Lifecycle {
                 self.drain_as_last_node(cx.now);
             }
             // A node has joined that can take over, so the agents must not stay until the exit.
-            Wait::ShortRequests(_) if !self.config.is_last_node(cx.peers) => {
+            Wait::ShortRequests(_) if !cx.is_last_node() => {
                 self.drain_as_member(cx);
                 if !self.stage.evacuation().is_some_and(|evacuation| evacuation.is_paced()) {
                     // An earlier evacuation can have deferred some requests.
@@ -359,14 +359,13 @@ impl Lifecycle {
     /// Moves the agents and clients to other nodes.
     fn drain_as_member(&mut self, cx: &Context<'_>) {
         let Stage::Draining(drain) = &mut self.stage else { return };
-        if self.config.gossip.is_some() {
-            // Leave a part of the grace period for the requests that arrive last.
-            let reserve = self.config.grace_period / 10;
-            let limit = cx.now + drain.grace_end.since(cx.now + reserve);
-            let evacuation = Evacuation::new(cx.now, limit, cx.routes, cx.peers);
-            drain.wait = Wait::Agents(Box::new(evacuation));
-        }
-        if self.stage.evacuation().is_some_and(|evacuation| evacuation.is_paced()) {
+        // Leave a part of the grace period for the requests that arrive last.
+        let reserve = self.config.grace_period / 10;
+        let limit = cx.now + drain.grace_end.since(cx.now + reserve);
+        let evacuation = Evacuation::new(cx.now, limit, cx.routes, cx.peers);
+        let is_paced = evacuation.is_paced();
+        drain.wait = Wait::Agents(Box::new(evacuation));
+        if is_paced {
             self.broadcast(ToWorker::DeferMoves);
         }
         self.advance_evacuation(cx);
@@ -390,12 +389,8 @@ impl Lifecycle {
 
     fn leave_cluster(&mut self, interrupted_calls: u64) {
         self.actions.push_back(Action::History(history::Input::Stop));
-        if self.config.gossip.is_some() {
-            self.stage = Stage::Leaving { interrupted_calls };
-            self.actions.push_back(Action::HandOverAndLeave);
-        } else {
-            self.stop(interrupted_calls);
-        }
+        self.stage = Stage::Leaving { interrupted_calls };
+        self.actions.push_back(Action::HandOverAndLeave);
     }
 
     fn stop(&mut self, interrupted_calls: u64) {
@@ -411,6 +406,13 @@ impl Lifecycle {
     }
 }
 
+impl Context<'_> {
+    /// Returns whether no other node can take over if this node stops.
+    fn is_last_node(&self) -> bool {
+        self.peers.values().all(|peer| peer.standing == PeerHealth::Leaving)
+    }
+}
+
 impl Stage {
     fn evacuation(&mut self) -> Option<&mut Evacuation> {
         let Self::Draining(Drain { wait: Wait::Agents(evacuation), .. }) = self else {
@@ -423,20 +425,23 @@ impl Stage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::control_plane::test_kit::member_config;
+    use crate::basics::id::InstanceId;
+    use crate::node::control_plane::test_kit::address;
+    use crate::routing::Peer;
 
     const NOW: Instant = Instant::ZERO;
 
-    fn draining(config: NodeConfig) -> Lifecycle {
-        let mut lifecycle = Lifecycle::new(Arc::new(NodeConfig { workers: 2, ..config }));
+    fn draining(peers: &Peers) -> Lifecycle {
+        let config = NodeConfig { workers: 2, ..NodeConfig::for_test() };
+        let mut lifecycle = Lifecycle::new(Arc::new(config));
         lifecycle.start_serving();
-        lifecycle.drain(&Context { now: NOW, routes: &Routes::new(), peers: &Peers::new() });
+        lifecycle.drain(&Context { now: NOW, routes: &Routes::new(), peers });
         lifecycle
     }
 
-    /// Returns the configuration of a node that never drains as the last one.
-    fn member_with_peers() -> NodeConfig {
-        NodeConfig { may_be_single: false, ..member_config() }
+    fn one_peer() -> Peers {
+        let peer = Peer { id: "b".into(), addr: address(2), standing: PeerHealth::Alive };
+        [(InstanceId(2), peer)].into()
     }
 
     fn actions(lifecycle: &mut Lifecycle) -> Vec<Action> {
@@ -445,7 +450,7 @@ mod tests {
 
     #[test]
     fn connections_close_only_once_every_worker_is_idle() {
-        let mut lifecycle = draining(member_with_peers());
+        let mut lifecycle = draining(&one_peer());
         assert!(matches!(actions(&mut lifecycle)[..], [.., Action::Broadcast(ToWorker::Drain)]));
         lifecycle.on_worker_idle(NOW, WorkerId(0));
         lifecycle.on_worker_idle(NOW, WorkerId(0));
@@ -457,7 +462,7 @@ mod tests {
 
     #[test]
     fn member_stops_only_after_it_has_left_its_cluster() {
-        let mut lifecycle = draining(member_with_peers());
+        let mut lifecycle = draining(&one_peer());
         lifecycle.close_all(NOW);
         lifecycle.on_worker_closed(1);
         lifecycle.on_worker_closed(2);
@@ -472,8 +477,8 @@ mod tests {
 
     #[test]
     fn stuck_workers_cannot_prevent_the_shutdown() {
-        let mut lifecycle = draining(NodeConfig::minimal());
-        for _ in 0..2 {
+        let mut lifecycle = draining(&one_peer());
+        for _ in 0..3 {
             lifecycle.expire_stage(lifecycle.deadline().unwrap());
         }
         assert!(lifecycle.is_stopped());
@@ -481,7 +486,7 @@ mod tests {
 
     #[test]
     fn single_server_surveys_its_workers_before_it_closes_its_ports() {
-        let mut lifecycle = draining(NodeConfig { seeds: Vec::new(), ..member_config() });
+        let mut lifecycle = draining(&Peers::new());
         lifecycle.review_wait(&Context { now: NOW, routes: &Routes::new(), peers: &Peers::new() });
         assert!(matches!(
             actions(&mut lifecycle)[..],

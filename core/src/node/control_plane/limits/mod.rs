@@ -325,7 +325,7 @@ mod tests {
     impl Node {
         /// Returns the node after a second tunnel has asked for quota.
         fn with_deferred_tunnel() -> Self {
-            let mut config = NodeConfig::minimal();
+            let mut config = NodeConfig::for_test();
             config.quotas.most.insert(Quota::EndpointTunnels, 1);
             let mut conns = ConnIds::new(Side::Accepted);
             let old = (WorkerId(0), conns.issue());

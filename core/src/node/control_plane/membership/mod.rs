@@ -1,97 +1,208 @@
-//! The node's membership in its cluster: gossip, seeds, and requests to the other nodes.
-//!
-//! A standalone node has no gossip. [`Membership`] presents it as a cluster without peers, so that
-//! most other parts need no case for it.
+//! The node's membership in its cluster: drives gossip and the requests to other nodes, and turns
+//! their output into events for the control plane.
 
-mod cluster;
+mod join;
 mod peer_request;
 mod reachability;
+mod requests;
 mod seeds;
+mod view;
 
-pub(super) use cluster::Event;
 pub(super) use peer_request::Purpose;
 
 use super::io::Io;
-use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side, WorkerId};
+use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
-use crate::basics::outbox::Outbox;
+use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
-use crate::basics::unix_time::UnixTime;
-use crate::cluster::gossip::{self, Keyring};
+use crate::cluster::gossip::{self, Machine as Gossip, State};
 use crate::cluster::management::usage::Watermark;
 use crate::cluster::records;
-use crate::interface::host::Input;
-use crate::node::api::admin::RequestId;
-use crate::node::api::node_view::ClusterView;
-use crate::node::message::Message;
-use crate::node::model::clocks::Clocks;
+use crate::interface::host::{Action, Input};
+use crate::interface::log_event::{Departure, HandshakeError, LogEvent};
+use crate::node::api::admin::{RequestId, Response};
+use crate::node::message::{Message, ToWorker};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::directory_entry::DirectoryEntry;
-use crate::node::model::roster::Roster;
-use crate::node::model::version::version;
-use crate::routing::{NodeDistances, Peers};
-use cluster::Cluster;
+use crate::node::model::roster::{SILENCE, Takeover};
+use crate::protocols::http1::client;
+use crate::routing::{Peer, PeerHealth, Peers};
+use join::JoinLogCondition;
+use peer_request::PeerRequest;
+use reachability::Reachability;
+use seeds::{Seeds, WARN_INTERVAL_MIN};
 
 /// The other nodes, and this node's contact with them.
 ///
 /// Methods without an [`Io`] keep their actions until the next [`flush`](Self::flush).
 #[derive(Debug)]
 pub(super) struct Membership {
-    node_name: String,
-    /// The cluster state, or `None` if the node is in no cluster.
-    cluster: Option<Cluster>,
+    gossip: Gossip,
+    peers: Peers,
+    peer_requests: ConnMap<PeerRequest>,
+    reachability: Reachability,
+    /// When this node last regained contact with a node whose changes it may have missed.
+    reunited_at: Option<Instant>,
+    /// When this node last ran. Gossip's timers wake it several times per second.
+    active_at: Instant,
+    conn_ids: ConnIds,
+    /// The worker and connection on which each pending gossip sync request arrived.
+    sync_requests: BTreeMap<QueryId, (WorkerId, ConnId)>,
+    last_request_id: u64,
+    /// The results of requests to other nodes, waiting to be returned from `pump`.
+    pending_events: Vec<Event>,
+    /// Whether any other node has advertised records.
+    peers_have_records: bool,
+    /// Set while only the records are missing from the initial sync. Holds whether the gossip part
+    /// of the sync was complete.
+    awaiting_records: Option<bool>,
+    /// When the initial sync times out.
+    join_deadline: Instant,
+    /// From when a lack of peers is a failure. It is `None` after a peer has left gracefully.
+    expects_peers_from: Option<Instant>,
+    join_log: JoinLogCondition,
+    /// The node that was last logged as too old, and the time of that log event.
+    outdated_node: Option<(String, Instant)>,
+    seeds: Seeds,
+    abort_if_join_fails: bool,
+    sync_timeout: Duration,
+    /// The actions for the driver, until the next [`flush`](Self::flush).
+    actions: VecDeque<Action<Message>>,
+    limits: Arc<Limits>,
+}
+
+/// An event from gossip that the control plane must handle.
+#[derive(Debug)]
+pub(super) enum Event {
+    /// Another node's directory has changed.
+    DirectoryChanged(InstanceId, DirectoryEntry),
+    /// An input for the node's records.
+    Records(records::Input),
+    /// The response body for a request for the write lock, unless the request failed.
+    WriteLockResponse(records::WriteLockRequest, Option<Bytes>),
+    /// This node's response body for the push with this number, unless the request failed.
+    PushResponse(u64, InstanceId, Option<Bytes>),
+    /// Whether the node at this address has received a part of the usage.
+    UsageHandedOver(SocketAddr, bool),
+    /// The result of asking the named node for its part of a cluster-wide query.
+    QueryPart(u64, String, Result<(u16, Bytes), Reason>),
+    /// The response to a request that was forwarded to another node.
+    ForwardedResponse(RequestId, Response),
+    /// The state of another node has changed.
+    MemberChanged(gossip::Member),
+    /// A node that was not live has been found at this address.
+    MemberFound(SocketAddr),
+    /// The initial sync is over, so the node may become ready.
+    Ready,
+    /// Another process uses this node's ID.
+    DuplicateId,
+    /// An instance at another address has replaced a member that was considered live.
+    IdTakenOver { node: String, previous: SocketAddr, successor: SocketAddr },
+    /// The node is required to join a cluster, but found no other node in time.
+    JoinFailed,
+    /// The node's departure has been announced to the cluster.
+    Left,
 }
 
 impl Membership {
     pub(super) fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
-        let cluster = config.gossip.clone().map(|gossip| Cluster::new(now, gossip, config, seed));
-        Self { node_name: config.node_id.clone(), cluster }
-    }
-
-    /// Handles a datagram, the result of a DNS lookup, or a connection event.
-    pub(super) fn handle(&mut self, now: Instant, input: Input<Message>) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.handle(now, input);
+        let gossip = config.gossip.clone();
+        let limits = Arc::clone(&config.limits);
+        let sync_timeout = gossip.pace.consult;
+        let join_deadline = now + gossip.pace.catch_up;
+        let mut gossip = Gossip::new(now, gossip, seed);
+        // Without seeds, gossip is ready at once. A former single server adds its seeds afterward.
+        if config.seeds.is_empty() || config.starts_single() {
+            gossip.handle(now, gossip::Input::Seeds(Vec::new()));
+        }
+        let seeds = Seeds::new(now, config.seeds.clone());
+        Self {
+            gossip,
+            peers: Peers::new(),
+            peer_requests: ConnMap::new(),
+            reachability: Reachability::default(),
+            reunited_at: None,
+            active_at: now,
+            conn_ids: ConnIds::new(Side::Dialed),
+            sync_requests: BTreeMap::new(),
+            last_request_id: 0,
+            pending_events: Vec::new(),
+            peers_have_records: false,
+            awaiting_records: None,
+            join_deadline,
+            expects_peers_from: Some(join_deadline.min(now + WARN_INTERVAL_MIN)),
+            outdated_node: None,
+            join_log: if config.must_obtain_rules() {
+                JoinLogCondition::SyncAndRules
+            } else {
+                JoinLogCondition::Sync
+            },
+            seeds,
+            abort_if_join_fails: config.abort_if_join_fails,
+            sync_timeout,
+            actions: VecDeque::new(),
+            limits,
         }
     }
 
     pub(super) fn send_to_gossip(&mut self, now: Instant, input: gossip::Input) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.gossip_mut().handle(now, input);
-        }
+        self.gossip.handle(now, input);
     }
 
     /// Changes an entry in this node's gossip directory.
     pub(super) fn advertise(&mut self, now: Instant, entry: DirectoryEntry) {
-        self.send_to_gossip(now, entry.encode());
+        self.gossip.handle(now, entry.encode());
     }
 
-    pub(super) fn set_keys(&mut self, keys: Keyring) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.gossip_mut().set_keys(keys);
-        }
+    /// Handles another node's gossip sync request, which has arrived on the connection `by`.
+    pub(super) fn on_sync_request(&mut self, now: Instant, by: (WorkerId, ConnId), bytes: Bytes) {
+        self.last_request_id += 1;
+        let ask = QueryId(self.last_request_id);
+        self.sync_requests.insert(ask, by);
+        self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
 
-    pub(super) fn set_unix_time(&mut self, unix_time: UnixTime) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.gossip_mut().set_unix_time(unix_time);
-        }
+    fn log(&mut self, event: LogEvent) {
+        self.actions.push_back(Action::Note(event));
     }
 
-    /// Handles another node's gossip sync request, which has arrived on the connection `conn`.
-    pub(super) fn on_sync_request(&mut self, now: Instant, conn: (WorkerId, ConnId), body: Bytes) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.handle_sync_request(now, conn, body);
-        }
-    }
-
-    /// Tests whether a node is reachable, because a worker's link to it has failed.
-    pub(super) fn on_link_failure(&mut self, now: Instant, node: InstanceId) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.on_link_failure(now, node);
+    /// Handles a datagram, the result of a DNS lookup, or a connection event.
+    pub(super) fn handle(&mut self, now: Instant, input: Input<Message>) {
+        match input {
+            Input::Datagram { from, bytes } => {
+                self.gossip.handle(now, gossip::Input::Datagram { from, bytes });
+            }
+            Input::Resolved { ask, result } => {
+                if let Some(seeds) = self.seeds.on_resolved(now, ask, result) {
+                    self.gossip.handle(now, gossip::Input::Seeds(seeds));
+                }
+            }
+            Input::Connected { conn, .. } => {
+                if let Some(request) = self.peer_requests.get_mut(conn) {
+                    request.on_connected(now, &self.limits);
+                }
+            }
+            Input::Received { conn, bytes } => {
+                self.on_socket_event(now, conn, client::Input::Received(bytes));
+            }
+            Input::Eof { conn } => self.on_socket_event(now, conn, client::Input::Eof),
+            Input::Sent { conn, count } => {
+                self.on_socket_event(now, conn, client::Input::Sent(count));
+            }
+            Input::Truncated { conn } => self.on_socket_event(now, conn, client::Input::Lost),
+            Input::Lost { conn, fault } | Input::Unreachable { conn, fault } => {
+                self.on_connection_lost(now, conn, fault);
+            }
+            Input::Letter(_)
+            | Input::Accepted { .. }
+            | Input::Negotiated { .. }
+            | Input::Expiring { .. }
+            | Input::Unlistened(_)
+            | Input::Wall(_) => {}
         }
     }
 
@@ -104,205 +215,195 @@ impl Membership {
     ) {
         // A node with a watermark has been running, or has crashed, without this node noticing.
         let watermark = Watermark::record_at(records, &addr.to_string());
-        if watermark.is_some_and(|record| record.value.is_some())
-            && let Some(cluster) = &mut self.cluster
-        {
-            cluster.on_reunion(now);
+        if watermark.is_some_and(|record| record.value.is_some()) {
+            self.reunited_at = Some(now);
         }
-    }
-
-    /// Logs the join if it has waited only for the cluster's rules, which the node now has.
-    pub(super) fn on_established(&mut self) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.on_established();
-        }
-    }
-
-    /// Forwards an operator's status query to the node with the name `node`.
-    pub(super) fn forward_status_query(
-        &mut self,
-        now: Instant,
-        id: RequestId,
-        node: &str,
-        target: String,
-    ) -> Result<(), Reason> {
-        let cluster = self.cluster.as_mut().ok_or(Reason::UnknownNode)?;
-        cluster.forward_status_query(now, id, node, target)
-    }
-
-    /// Sends a request for records to another node. Returns `false` if that node is no longer live.
-    pub(super) fn pull_records(&mut self, now: Instant, request: records::Request) -> bool {
-        self.cluster.as_mut().is_some_and(|cluster| cluster.pull_records(now, request))
-    }
-
-    /// Starts a request to another node. Its result follows as an [`Event`], at the latest at `due`.
-    pub(super) fn send_request(
-        &mut self,
-        io: &mut Io,
-        purpose: Purpose,
-        to: SocketAddr,
-        due: Instant,
-    ) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.start_peer_request(io.now(), purpose, to, due);
-        }
-        self.flush(io);
-    }
-
-    pub(super) fn tick(&mut self, now: Instant) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.tick(now);
-        }
-    }
-
-    /// Runs gossip and the requests to other nodes, and returns the events for the other parts.
-    pub(super) fn pump(&mut self, io: &mut Io) -> Vec<Event> {
-        let events = self.cluster.as_mut().map(|cluster| cluster.pump(io.now()));
-        self.flush(io);
-        events.unwrap_or_default()
-    }
-
-    /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.
-    pub(super) fn finish_join(&mut self, io: &mut Io, records: &records::Machine) -> Option<Event> {
-        let event = self.cluster.as_mut()?.finish_join(io.now(), records)?;
-        self.flush(io);
-        Some(event)
     }
 
     /// Passes the queued actions to the driver.
     pub(super) fn flush(&mut self, io: &mut Io) {
-        while let Some(action) = self.cluster.as_mut().and_then(Cluster::poll_action) {
+        while let Some(action) = self.actions.pop_front() {
             io.push(action);
         }
     }
 
-    /// Returns the round-trip times to the other nodes, if they have changed.
-    pub(super) fn take_distances(&mut self) -> Option<NodeDistances> {
-        self.cluster.as_mut()?.gossip_mut().take_distances()
+    pub(super) const fn gossip_mut(&mut self) -> &mut Gossip {
+        &mut self.gossip
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.cluster.as_ref()?.deadline()
-    }
-
-    pub(super) fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        self.cluster.as_ref()?.outbox(conn)
-    }
-
-    pub(super) fn read_capacity(&self, conn: ConnId) -> usize {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.read_capacity(conn))
-    }
-
-    pub(super) fn gossip(&self) -> Option<&gossip::Machine> {
-        self.cluster.as_ref().map(Cluster::gossip)
+    pub(super) const fn gossip(&self) -> &Gossip {
+        &self.gossip
     }
 
     /// Returns the other live nodes.
-    pub(super) fn peers(&self) -> &Peers {
-        static NONE: Peers = Peers::new();
-        self.cluster.as_ref().map_or(&NONE, Cluster::peers)
+    pub(super) const fn peers(&self) -> &Peers {
+        &self.peers
     }
 
-    pub(super) fn clocks(&self, now: Instant) -> Clocks<'_> {
-        Clocks::new(now, &self.node_name, self.gossip())
+    /// Returns when this node last regained contact with other nodes. A process that was suspended
+    /// has had no contact with any of them.
+    fn last_reunion(&self, now: Instant) -> Option<Instant> {
+        let was_paused = PauseDetector::new(SILENCE).was_paused(now, self.active_at);
+        if was_paused && !self.peers.is_empty() { Some(now) } else { self.reunited_at }
     }
 
-    /// Iterates over the other nodes that gossip lists. Only the nodes that are expected to answer
-    /// a request of the version `since` have an address.
-    pub(super) fn recipients(
-        &self,
-        since: [u32; 3],
-    ) -> impl Iterator<Item = (InstanceId, Option<SocketAddr>)> {
-        let members = self.gossip().into_iter().flat_map(gossip::Machine::members);
-        members.map(move |member| {
-            let can_answer =
-                self.is_responsive(member.boot) && version(member).is_none_or(|own| own >= since);
-            (member.boot, can_answer.then_some(member.addr))
-        })
-    }
-
-    /// Iterates over the seeds that name anything but this node and its live peers.
-    pub(super) fn unanswered_seeds(&self) -> impl Iterator<Item = String> {
-        self.cluster.iter().flat_map(Cluster::unanswered_seeds)
-    }
-
-    /// Returns whether this node is alone although its seeds may name another node.
-    pub(super) fn is_missing_peers(&self) -> bool {
-        self.cluster.as_ref().is_some_and(Cluster::is_missing_peers)
-    }
-
-    /// Returns whether this node has lost contact with all other nodes, given the previous result.
-    pub(super) fn is_cut_off(
-        &self,
-        now: Instant,
-        records: &records::Machine,
-        was_cut_off: bool,
-    ) -> bool {
-        // A node that has just regained contact still lacks the routes of the other nodes.
-        let is_rejoining = was_cut_off && self.is_catching_up(now, records);
-        is_rejoining
-            || self.cluster.as_ref().is_some_and(|cluster| cluster.is_cut_off(now, records))
-    }
-
-    /// Returns which of the known nodes are missing.
-    pub(super) fn roster(&self, now: Instant, records: &records::Machine) -> Roster {
-        self.cluster.as_ref().map(|cluster| cluster.roster(now, records)).unwrap_or_default()
-    }
-
-    /// Describes the cluster for a request of the admin API.
-    pub(super) fn view(
-        &self,
-        now: Instant,
-        records: &records::Machine,
-        missing_rules_warning: Option<String>,
-    ) -> ClusterView<'_> {
-        let cluster = self.cluster.as_ref();
-        let peers = self.peers();
-        let rejecting = peers
-            .iter()
-            .filter(|(node, _)| cluster.is_some_and(|cluster| cluster.rejects_handshakes(**node)));
-        let join_failures = cluster.map(|cluster| cluster.join_failures(now, records));
-        let roster = self.roster(now, records);
-        // A node that is missing again may not have had time to advertise its records.
-        let reunion = cluster.and_then(|cluster| cluster.last_reunion(now));
-        let is_interrupted =
-            !roster.missing.is_empty() && reunion.is_some_and(|at| now.since(at) < CATCH_UP_MAX);
-        ClusterView {
-            now,
-            node_name: &self.node_name,
-            gossip: self.gossip(),
-            peers,
-            roster,
-            responsive_nodes: peers
-                .keys()
-                .copied()
-                .filter(|node| self.is_responsive(*node))
-                .collect(),
-            rejecting_nodes: rejecting.map(|(_, peer)| peer.id.clone()).collect(),
-            join_failures: join_failures.unwrap_or_default(),
-            is_catching_up: is_interrupted || self.is_catching_up(now, records),
-            missing_rules_warning,
+    pub(super) fn tick(&mut self, now: Instant) {
+        let is_gossip_due = self.gossip.deadline().is_some_and(|due| due <= now);
+        self.gossip.tick(now);
+        self.peer_requests.values_mut().for_each(|request| request.tick(now));
+        // An early tick must have no effect, so the probes share gossip's timers.
+        if is_gossip_due {
+            self.probe_seeds(now);
         }
     }
 
-    fn is_responsive(&self, node: InstanceId) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_responsive(node))
+    /// Performs the actions of the gossip state machine, and returns the events for the control
+    /// plane.
+    pub(super) fn pump(&mut self, io: &mut Io) -> Vec<Event> {
+        let now = io.now();
+        self.reunited_at = self.last_reunion(now);
+        self.active_at = now;
+        self.poll_seeds(now);
+        self.pump_requests(now);
+        self.start_probes(now);
+        let mut events = core::mem::take(&mut self.pending_events);
+        while let Some(action) = self.gossip.poll() {
+            match action {
+                gossip::Action::Datagram { to, bytes } => {
+                    self.actions.push_back(Action::Datagram { to, bytes });
+                }
+                gossip::Action::Consult { ask, addr, bytes, .. } => {
+                    let due = now + self.sync_timeout;
+                    self.start_peer_request(now, Purpose::Gossip(ask, bytes), addr, due);
+                }
+                gossip::Action::Answer { ask, bytes } => {
+                    if let Some((worker, conn)) = self.sync_requests.remove(&ask) {
+                        let message = ToWorker::SyncResponse { to: conn, bytes };
+                        self.actions.push_back(message.send(worker));
+                    }
+                }
+                gossip::Action::Member { member, before } => {
+                    let was_live = before.is_some_and(State::is_live);
+                    // An isolated node need not have a watermark of the nodes that it has missed.
+                    let was_isolated = self.is_missing_peers()
+                        && self.expects_peers_from.is_some_and(|from| from <= now);
+                    if was_isolated && member.state.is_live() {
+                        self.reunited_at = Some(now);
+                    }
+                    self.on_member_changed(&member, was_live);
+                    if member.state == State::Left
+                        && matches!(before, Some(State::Alive | State::Suspect))
+                    {
+                        events.extend(self.detect_takeover(now, &member));
+                    }
+                    if member.state.is_live() && before == Some(State::Dead) {
+                        self.reunited_at = Some(now);
+                        self.reachability.on_return(now, member.boot);
+                    }
+                    if member.state.is_live() && !was_live {
+                        events.push(Event::MemberFound(member.addr));
+                    }
+                    self.expects_peers_from = (member.state != State::Left).then_some(now);
+                    if !member.state.is_live() {
+                        events.push(Event::Records(records::Input::PeerGone(member.boot)));
+                    }
+                    events.push(Event::MemberChanged(member));
+                }
+                gossip::Action::Serves { boot: instance, changes } => {
+                    for entry in changes.into_iter().filter_map(DirectoryEntry::decode) {
+                        self.peers_have_records |=
+                            matches!(entry, DirectoryEntry::Records(_, true));
+                        events.push(Event::DirectoryChanged(instance, entry));
+                    }
+                }
+                gossip::Action::Ready { complete } if self.peers_have_records => {
+                    self.awaiting_records = Some(complete);
+                    events.push(Event::Records(records::Input::SummariesCurrent));
+                }
+                gossip::Action::Ready { complete } => {
+                    events.push(self.on_initial_sync_done(complete));
+                }
+                gossip::Action::Missed { addr, why } => {
+                    if let gossip::UnexpectedPeer::Outdated(node) = &why {
+                        self.on_outdated_node(now, node.as_str(), addr);
+                    }
+                    self.seeds.record_failure(now, addr, why.into());
+                }
+                gossip::Action::Unopened(peer) => {
+                    let why = HandshakeError::Datagram;
+                    self.log(LogEvent::Untrusted { peer, why, suppressed: 0 });
+                }
+                gossip::Action::Namesake(peer) => {
+                    self.log(LogEvent::Namesake { peer });
+                    events.push(Event::DuplicateId);
+                }
+                gossip::Action::Left => events.push(Event::Left),
+            }
+        }
+        if let Some(displaced) = self.gossip.take_displaced() {
+            events.extend(self.detect_takeover(now, &displaced));
+        }
+        self.flush(io);
+        events
     }
 
-    /// Returns whether this node may still lack the changes of a node that was missing.
-    fn is_catching_up(&self, now: Instant, records: &records::Machine) -> bool {
-        let Some(at) = self.cluster.as_ref().and_then(|cluster| cluster.last_reunion(now)) else {
-            return false;
+    /// Checks whether a live instance at another address now has the ID of `member`, which was
+    /// considered live. A member that has shut down or was declared dead is replaced silently.
+    fn detect_takeover(&mut self, now: Instant, member: &gossip::Member) -> Option<Event> {
+        let me = self.gossip.me();
+        let holder = if member.id == me.id { me } else { self.gossip.last_of(&member.id)? };
+        if holder.addr == member.addr || !holder.state.is_live() {
+            return None;
+        }
+        let node = String::from(member.id.as_str());
+        let successor = holder.addr;
+        let takeover = Takeover { node: node.clone(), successor: successor.to_string() };
+        self.seeds.record_takeover(now, member.addr, member.boot, takeover);
+        Some(Event::IdTakenOver { node, previous: member.addr, successor })
+    }
+
+    /// Reports a refused node, at most once per [`gossip::QUIET`].
+    fn on_outdated_node(&mut self, now: Instant, node: &str, addr: SocketAddr) {
+        if self.outdated_node.as_ref().is_none_or(|(_, at)| now.since(*at) >= gossip::QUIET) {
+            self.outdated_node = Some((node.into(), now));
+            self.log(LogEvent::OutdatedNodeRefused { node: node.into(), addr });
+        }
+    }
+
+    fn on_member_changed(&mut self, member: &gossip::Member, known: bool) {
+        let id = || String::from(member.id.as_str());
+        self.seeds.record_member(member.addr);
+        let standing = match member.state {
+            State::Alive => PeerHealth::Alive,
+            State::Leaving => PeerHealth::Leaving,
+            State::Suspect => PeerHealth::Suspect,
+            State::Dead | State::Left => {
+                self.peers.remove(&member.boot);
+                self.reachability.clear(member.boot);
+                let last = self.gossip.last_of(&member.id).map(|last| last.boot);
+                let why = if member.state == State::Dead {
+                    Departure::Dead
+                } else if last.is_some_and(|last| last != member.boot) {
+                    Departure::Restarted
+                } else {
+                    Departure::Left
+                };
+                return self.log(LogEvent::NodeGone { node: id(), why });
+            }
         };
-        let elapsed = now.since(at);
-        elapsed < SUMMARY_DELAY || elapsed < CATCH_UP_MAX && records.is_lagging()
+        if !known {
+            self.log(LogEvent::NodeFound { node: id(), addr: member.addr });
+        }
+        self.peers.insert(member.boot, Peer { id: id(), addr: member.addr, standing });
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let requests = self.peer_requests.iter().map(|(_, request)| request.deadline());
+        let join = self.awaiting_records.map(|_| self.join_deadline);
+        let timers = [self.seeds.deadline(), self.gossip.deadline(), self.reachability.deadline()];
+        requests.chain(timers.into_iter().flatten()).chain(join).min()
     }
 }
-
-/// How long it takes to learn by gossip whether a returning node has newer records.
-const SUMMARY_DELAY: Duration = Duration::from_secs(2);
-/// The time after which a lag is no longer attributed to a node's return.
-const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,6 @@
 //! Keeps the enforced revocations in step with the replicated records. Each revocation is a record
 //! whose key is the revocation's [key](Revocation::key) and whose value is empty.
 
-mod legacy;
 pub(crate) mod list;
 mod requests;
 
@@ -15,16 +14,13 @@ use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
 use crate::interface::log_event::LogEvent;
-use crate::node::model::directory_entry::DirectoryEntry;
 use crate::routing::EndpointId;
-use legacy::LegacyEntries;
 use list::{CAPACITY_WARNING_THRESHOLD, List, REVOCATIONS_MAX};
 
 /// The revocations that the node enforces, decoded from its records.
 #[derive(Default, Debug)]
 pub(super) struct Revocations {
     list: List,
-    legacy_entries: LegacyEntries,
     /// The changes that have not been sent to the verifier yet.
     unsent_changes: Vec<Change>,
     /// The serial number of the last update that was sent.
@@ -47,8 +43,8 @@ pub(super) enum Input {
     Time(u64),
     /// A record has changed, possibly during the node's initial sync.
     Record { record: Record, is_joining: bool },
-    /// A revocation from an older node, from the revocations file, or from a worker that has
-    /// extended one to a later time. A removal takes precedence.
+    /// A revocation from the revocations file, or from a worker that has extended one to a later
+    /// time. A removal takes precedence.
     Import(Revocation),
     /// The issuers that the token rules name.
     Issuers(BTreeSet<TokenName>),
@@ -57,8 +53,6 @@ pub(super) enum Input {
 /// An action of [`Revocations`].
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Publish or withdraw an entry for older nodes.
-    Advertise(DirectoryEntry),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     Log(LogEvent),
@@ -163,13 +157,10 @@ impl Revocations {
         }
     }
 
-    /// Tells older nodes and the verifier whether a revocation is active. There is no verifier if
-    /// no port requires tokens and the node has no login.
+    /// Queues the state of a revocation for the verifier. There is no verifier if no port requires
+    /// tokens and the node has no login.
     fn publish(&mut self, revocation: &Revocation) {
         let is_active = self.list.contains(revocation);
-        self.actions.extend(
-            self.legacy_entries.set(revocation, is_active).into_iter().map(Action::Advertise),
-        );
         let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
         if revocation.of != Revoked::Tunnels && has_verifier {
             let change = if is_active { Change::Add } else { Change::Remove };

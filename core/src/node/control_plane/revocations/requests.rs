@@ -1,7 +1,6 @@
 //! Operators' requests to add or remove revocations (`spec/admin.md`).
 
 use super::Revocations;
-use super::legacy::nodes_without_records;
 use super::list::REVOCATIONS_MAX;
 use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
@@ -15,7 +14,6 @@ use crate::node::api::admin::Edit;
 use crate::node::api::admin::Response;
 use crate::node::api::management::{Management, remaining_access};
 use crate::node::api::node_view::ClusterView;
-use crate::node::control_plane::pushes::PUSHES_SINCE;
 use crate::node::model::clocks::Clocks;
 use crate::node::model::config::NodeConfig;
 use crate::node::model::status::report::{Receipt, StatusReport};
@@ -36,7 +34,7 @@ impl AppliedEdit {
     pub(in crate::node::control_plane) fn backdate_and_collect_records(
         &self,
         records: &mut records::Machine,
-        management: Option<&Management>,
+        management: &Management,
     ) -> Vec<Record> {
         let changed = match self {
             Self::Add(added, _) => core::slice::from_ref(added),
@@ -46,9 +44,7 @@ impl AppliedEdit {
             records.record(Kind::REVOCATION, revocation.key().as_bytes()).cloned()
         };
         let mut written: Vec<_> = changed.iter().filter_map(record).collect();
-        if let Self::Add(added, _) = self
-            && let Some(management) = management
-        {
+        if let Self::Add(added, _) = self {
             written.extend(management.backdate_credentials(added, records));
         }
         written
@@ -109,15 +105,7 @@ impl Revocations {
         registry: &Registry,
         records: &records::Machine,
     ) -> Response {
-        let Self {
-            list, legacy_entries: legacy, token_ports, trusted_issuers, login_issuer, ..
-        } = self;
-        let gossip = cluster.gossip;
-        let older = || {
-            gossip.into_iter().flat_map(|gossip| {
-                nodes_without_records(gossip).map(move |instance| (gossip, instance))
-            })
-        };
+        let Self { list, token_ports, trusted_issuers, login_issuer, .. } = self;
         let is_isolated =
             !cluster.join_failures.is_empty() || cluster.missing_rules_warning.is_some();
         let mut receipt = Receipt {
@@ -125,35 +113,22 @@ impl Revocations {
             revocations: list.len(),
             stored: records.has_storage(),
             unauthenticated_ports: [Port::Upstream, Port::Proxy].into(),
-            older_nodes: older().count(),
             unknown_issuer: false,
             warnings: Warnings::default(),
         };
         receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
         receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
-        if receipt.older_nodes == 0
-            && cluster.oldest_version().is_some_and(|oldest| oldest < PUSHES_SINCE)
-        {
-            receipt.warnings.add("unsupported_node", [UNCONFIRMED_MESSAGE]);
-        }
         receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
         let report = match change {
             AppliedEdit::Add(revocation, tunnels) => {
                 let clocks = cluster.clocks();
-                if !older().all(|node| legacy.can_replicate_to(&revocation, node, list.now())) {
-                    return refusal(Reason::Overloaded, OLDER_NODES_FULL_MESSAGE);
-                } else if let Some(skew) = clocks.uncovered_skew(&revocation) {
+                if let Some(skew) = clocks.uncovered_skew(&revocation) {
                     let why = format!(
                         "the revocation is in effect but may miss recent tokens, because {}: \
                          correct the clocks and repeat the request, or revoke the tokens by ID",
                         skew.describe()
                     );
                     return refusal(Reason::Internal, &why);
-                }
-                let is_address =
-                    revocation.of == Revoked::Subject && revocation.name.text().contains('@');
-                if is_address && cluster.oldest_version().is_some_and(|oldest| oldest < [0, 1, 4]) {
-                    receipt.warnings.add("unsupported_node", [EXACT_CASE_MESSAGE]);
                 }
                 let named = list.find_by_name(revocation.of, &revocation.name);
                 if named.iter().any(|other| {
@@ -281,18 +256,12 @@ const LISTED_ISSUERS_MAX: usize = 8;
 
 const ISOLATED_MESSAGE: &str = "this node cannot join the cluster, so the other nodes lack this \
     change: repeat it on one of them, and see pico status";
-const UNCONFIRMED_MESSAGE: &str =
-    "nodes older than 0.1.3 do not confirm changes, and may apply this one a few seconds later";
-const EXACT_CASE_MESSAGE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, \
-    or also revoke the address in lowercase and as its provider spells it";
 const LONGER_REVOCATION_MESSAGE: &str =
     "an earlier revocation of this name lasts longer: see pico revoke remove";
 const FULL_MESSAGE: &str = "nothing was revoked, because the revocation list is full: remove \
     entries with pico revoke remove, or rotate the signing key";
 const NOT_REVOKED_MESSAGE: &str =
     "no revocation has this type, name and issuer: see pico status revocations";
-const OLDER_NODES_FULL_MESSAGE: &str = "the revocation is not in effect on nodes older than 0.1.2, \
-    which hold at most 4096 revocations: upgrade or stop them. The other nodes enforce it";
 /// The minimum time for which a removed revocation is remembered, so that all nodes learn of the
 /// removal.
 const TOMBSTONE_SECONDS: u64 = 60 * 60;

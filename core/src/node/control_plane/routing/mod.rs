@@ -497,7 +497,7 @@ mod tests {
 
     impl Node {
         fn new() -> Self {
-            let config = NodeConfig::minimal();
+            let config = NodeConfig::for_test();
             let routing = Routing::new(&config, &Seed::from_u64(1));
             Self { routing, config, conns: ConnIds::new(Side::Accepted) }
         }

@@ -82,7 +82,7 @@ mod tests {
     fn client_address_is_the_last_untrusted_hop_in_x_forwarded_for() {
         let trusted_proxies = Vec::from(["10.0.0.0/31".parse().unwrap()]);
         let listed = NetworkSet::new(Vec::from(["10.0.0.2/31".parse().unwrap()]));
-        let config = NodeConfig { trusted_proxies, ..NodeConfig::minimal() };
+        let config = NodeConfig { trusted_proxies, ..NodeConfig::for_test() };
         let client = |peer: &str, chain: &[&str]| {
             let mut fields = Fields::new();
             for part in chain {

@@ -28,13 +28,10 @@ impl NodeConfig {
         if self.workers == 0 {
             return Err(ConfigError::NoWorkers);
         }
-        if let Some(gossip) = &self.gossip {
-            gossip.validate().map_err(ConfigError::Gossip)?;
-            let is_reachable = !gossip.addr.ip().to_canonical().is_loopback();
-            let shares_secrets = !gossip.keys.is_empty();
-            if (is_reachable || shares_secrets) && !self.gossip_port_is_secured {
-                return Err(ConfigError::UnsecuredGossipPort);
-            }
+        self.gossip.validate().map_err(ConfigError::Gossip)?;
+        let is_reachable = !self.gossip.addr.ip().to_canonical().is_loopback();
+        if (is_reachable || self.shares_objects()) && !self.gossip_port_is_secured {
+            return Err(ConfigError::UnsecuredGossipPort);
         }
         if let Some(range) = &self.public_ports
             && range.ip.is_none()

@@ -17,8 +17,8 @@ pub struct NodeEntry {
     pub instance: InstanceId,
     /// The node's membership state.
     pub state: State,
-    /// The node's advertised gossip address, or `None` if it is in no cluster.
-    pub addr: Option<SocketAddr>,
+    /// The node's advertised gossip address.
+    pub addr: SocketAddr,
     /// The node's program version, if it advertises one.
     pub version: Option<String>,
     /// Whether this entry describes the responding node.

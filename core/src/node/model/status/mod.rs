@@ -54,8 +54,8 @@ pub struct NodeStatus {
     pub endpoints: usize,
     /// The number of endpoints served by this node.
     pub endpoints_here: usize,
-    /// The gossip status, or `None` if the node is in no cluster.
-    pub gossip: Option<GossipStatus>,
+    /// The gossip status.
+    pub gossip: GossipStatus,
 }
 
 /// The gossip status of a node.

@@ -148,8 +148,6 @@ pub struct Receipt {
     pub stored: bool,
     /// Those of the upstream and proxy ports that require no tokens.
     pub unauthenticated_ports: Vec<Port>,
-    /// The number of live nodes that predate issuers and removals.
-    pub older_nodes: usize,
     /// Whether the revocation names an issuer for which this node has no rule.
     pub unknown_issuer: bool,
     /// Warnings about the state of the cluster.

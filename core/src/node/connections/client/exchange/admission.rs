@@ -147,7 +147,7 @@ impl Exchange {
             || rule.is_some_and(|rule| rule.grants((!is_tcp).then_some(head)));
         if let Some(call) = &mut self.request.call {
             let address = client.admission.proxies().client_address(client.peer.ip(), &head.fields);
-            let mut admitted = AdmittedRequest::new(head, is_tcp, core::iter::once(address));
+            let mut admitted = AdmittedRequest::new(head, is_tcp, address);
             admitted.needs_declaration = !self.request.is_checked;
             call.admitted = Some(admitted);
         }

@@ -45,7 +45,7 @@ impl Exchange {
         let mut request = call::build_request(transport, name, origin, &id);
         if transport == TransportProtocol::Udp {
             // Unlike the node's ID, its address stays the same across a restart.
-            let node = client.config.gossip.as_ref().map(|gossip| gossip.addr.ip());
+            let node = client.config.gossip.addr.ip();
             ClientKey::write_entry(&mut request.fields, peer.ip(), node);
         }
         let protocol = Protocol::from_request(&request);

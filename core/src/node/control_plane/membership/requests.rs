@@ -1,6 +1,8 @@
 //! Sends requests to other nodes, and derives from the results which nodes are reachable.
 
-use super::{Cluster, Event};
+use super::peer_request::{PeerRequest, Progress, Purpose};
+use super::reachability::PROBE_TIMEOUT;
+use super::{Event, Membership};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
@@ -11,14 +13,13 @@ use crate::cluster::{gossip, records};
 use crate::interface::host::{Action, Fault, Transport};
 use crate::interface::log_event::JoinError;
 use crate::node::api::admin::{RequestId, Response};
-use crate::node::control_plane::membership::peer_request::{PeerRequest, Progress, Purpose};
-use crate::node::control_plane::membership::reachability::PROBE_TIMEOUT;
+use crate::node::control_plane::io::Io;
 use crate::node::model::roster::SILENCE;
 use crate::protocols::http1::client;
 
-impl Cluster {
+impl Membership {
     /// Forwards an operator's status query to the node with the name `node`.
-    pub(in crate::node::control_plane::membership) fn forward_status_query(
+    pub(in crate::node::control_plane) fn forward_status_query(
         &mut self,
         now: Instant,
         id: RequestId,
@@ -35,7 +36,7 @@ impl Cluster {
     }
 
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
-    pub(in crate::node::control_plane::membership) fn pull_records(
+    pub(in crate::node::control_plane) fn pull_records(
         &mut self,
         now: Instant,
         request: records::Request,
@@ -46,8 +47,19 @@ impl Cluster {
         true
     }
 
-    /// Starts a request to another node. Its result always follows, at the latest at `due`.
-    pub(in crate::node::control_plane::membership) fn start_peer_request(
+    /// Starts a request to another node. Its result follows as an [`Event`], at the latest at `due`.
+    pub(in crate::node::control_plane) fn send_request(
+        &mut self,
+        io: &mut Io,
+        purpose: Purpose,
+        to: SocketAddr,
+        due: Instant,
+    ) {
+        self.start_peer_request(io.now(), purpose, to, due);
+        self.flush(io);
+    }
+
+    pub(super) fn start_peer_request(
         &mut self,
         now: Instant,
         purpose: Purpose,
@@ -150,7 +162,7 @@ impl Cluster {
     }
 
     /// Tests whether a node is reachable, because a worker's link to it has failed.
-    pub(in crate::node::control_plane::membership) fn on_link_failure(
+    pub(in crate::node::control_plane) fn on_link_failure(
         &mut self,
         now: Instant,
         node: InstanceId,
@@ -201,14 +213,11 @@ impl Cluster {
         }
     }
 
-    pub(in crate::node::control_plane::membership) fn outbox(
-        &self,
-        conn: ConnId,
-    ) -> Option<&Outbox> {
+    pub(in crate::node::control_plane) fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
         self.peer_requests.get(conn).and_then(PeerRequest::outbox)
     }
 
-    pub(in crate::node::control_plane::membership) fn read_capacity(&self, conn: ConnId) -> usize {
+    pub(in crate::node::control_plane) fn read_capacity(&self, conn: ConnId) -> usize {
         self.peer_requests.get(conn).map_or(0, PeerRequest::read_capacity)
     }
 }

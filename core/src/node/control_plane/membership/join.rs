@@ -1,6 +1,6 @@
 //! Resolves the seeds, ends the initial sync, and reports why a join has failed.
 
-use super::{Cluster, Event};
+use super::{Event, Membership};
 use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -8,6 +8,7 @@ use crate::cluster::gossip::State;
 use crate::cluster::{departures, records};
 use crate::interface::host::Action;
 use crate::interface::log_event::{JoinError, LogEvent};
+use crate::node::control_plane::io::Io;
 
 /// What the node waits for before it logs the join, which scripts and embedding programs take
 /// for readiness.
@@ -18,7 +19,7 @@ pub(super) enum JoinLogCondition {
     Rules,
 }
 
-impl Cluster {
+impl Membership {
     /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been
     /// found.
     pub(super) fn poll_seeds(&mut self, now: Instant) {
@@ -39,25 +40,26 @@ impl Cluster {
     }
 
     /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.
-    pub(in crate::node::control_plane::membership) fn finish_join(
+    pub(in crate::node::control_plane) fn finish_join(
         &mut self,
-        now: Instant,
+        io: &mut Io,
         records: &records::Machine,
     ) -> Option<Event> {
+        let now = io.now();
         let is_over = |_: &mut bool| records.is_synced() || self.join_deadline <= now;
         let complete = self.awaiting_records.take_if(is_over)?;
-        Some(self.on_initial_sync_done(complete && records.is_synced()))
+        let event = self.on_initial_sync_done(complete && records.is_synced());
+        self.flush(io);
+        Some(event)
     }
 
     /// Returns whether this node is alone although its seeds may name another node.
-    pub(in crate::node::control_plane::membership) fn is_missing_peers(&self) -> bool {
+    pub(in crate::node::control_plane) fn is_missing_peers(&self) -> bool {
         self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
     }
 
     /// Iterates over the seeds that name anything but this node and its live peers.
-    pub(in crate::node::control_plane::membership) fn unanswered_seeds(
-        &self,
-    ) -> impl Iterator<Item = String> {
+    pub(in crate::node::control_plane) fn unanswered_seeds(&self) -> impl Iterator<Item = String> {
         let me = self.gossip.me();
         self.seeds.unanswered(move |addr, responder| {
             addr == me.addr
@@ -67,11 +69,7 @@ impl Cluster {
     }
 
     /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
-    pub(in crate::node::control_plane::membership) fn join_failures(
-        &self,
-        now: Instant,
-        records: &records::Machine,
-    ) -> Vec<String> {
+    pub(super) fn join_failures(&self, now: Instant, records: &records::Machine) -> Vec<String> {
         if !self.peers.is_empty() || self.expects_peers_from.is_none_or(|at| now < at) {
             return Vec::new();
         }
@@ -99,7 +97,7 @@ impl Cluster {
     }
 
     /// Logs the join if it has waited only for the cluster's rules, which the node now has.
-    pub(in crate::node::control_plane::membership) fn on_established(&mut self) {
+    pub(in crate::node::control_plane) fn on_established(&mut self) {
         if core::mem::replace(&mut self.join_log, JoinLogCondition::Sync) == JoinLogCondition::Rules
         {
             self.log_join(true);
