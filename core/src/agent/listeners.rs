@@ -142,22 +142,14 @@ impl Listeners {
 
     /// Applies new options to a listener, except for its routes. Returns `false`, and changes
     /// nothing, if they need a new listener. Only a new tunnel can carry a new declaration.
-    pub(super) fn update(
-        &mut self,
-        key: ListenerKey,
-        options: &ListenerOptions,
-        node_needs_declaration: bool,
-    ) -> bool {
+    pub(super) fn update(&mut self, key: ListenerKey, options: &ListenerOptions) -> bool {
         let old = self.all.at_mut(key);
         let Some(backend) = old.backend.with_options(&options.backend(), options.service_name())
         else {
             return false;
         };
         let new = Listener::new(backend, options.clone());
-        // Below level 3, a new allowlist applies in place, so that it ends no other connection.
-        let must_declare = node_needs_declaration || new.declaration == Some(Declaration::Public);
-        let is_compatible =
-            old.can_update_to(&new) && (!must_declare || old.declaration == new.declaration);
+        let is_compatible = old.can_update_to(&new) && old.declaration == new.declaration;
         if is_compatible {
             let public_url = old.public_url.take();
             let routes = core::mem::take(&mut old.routes);

@@ -183,13 +183,9 @@ pub struct ListenerOptions {
     pub protocol: Option<Protocol>,
     /// An access rule, which can only restrict what the node allows.
     pub rule: Option<Rule>,
-    /// Declares that anyone may use the endpoint, which a server at security level 3 otherwise keeps
-    /// closed. This lifts no rule and no token, and has no effect if `rule` requires credentials.
+    /// Declares that anyone may use the endpoint, which a server otherwise keeps closed. This
+    /// lifts no rule and no token, and has no effect if `rule` requires credentials.
     pub public: bool,
-    /// Whether the user has tried to set a restriction that has no effect. The listener then does
-    /// not serve through nodes at security level 2.
-    #[doc(hidden)]
-    pub has_ignored_guard: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
@@ -268,7 +264,6 @@ impl ListenerOptions {
             protocol: None,
             rule: None,
             public: false,
-            has_ignored_guard: false,
             health_check: None,
             tcp: None,
             forwarded_host: ForwardedHost::Public,

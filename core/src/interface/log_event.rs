@@ -261,6 +261,13 @@ pub enum LogEvent {
         /// The address of the other process.
         peer: SocketAddr,
     },
+    /// An agent of this node serves an endpoint to which no client is admitted.
+    EndpointClosed {
+        /// The endpoint.
+        endpoint: crate::routing::EndpointId,
+        /// Whether the cause is that the endpoint is neither protected nor declared public.
+        is_undeclared: bool,
+    },
     /// Another node is older than 0.1.6, and is not admitted to the cluster.
     OutdatedNodeRefused {
         /// The node's name.

@@ -34,6 +34,9 @@
 //! | `Gossip` | Other nodes, over both TCP and UDP at the address in the gossip settings |
 //! | `Admin` | Operators and load balancers. `GET /ready` returns 200 once the node has joined its cluster. |
 //!
+//! An endpoint is closed unless it is protected or
+//! [declared public](crate::agent::ListenerOptions::public). Only a [`Trial`] has an exception.
+//!
 //! By default, no port requires a token, so anybody who can reach the upstream port can register
 //! any endpoint. Set [`NodeConfig::token_ports`] on a network that you do not trust.
 //!
@@ -116,7 +119,7 @@ pub use api::domains::{DomainLookup, DomainRecords};
 pub use control_plane::ControlPlane;
 pub use message::{DriverRequest, Message, TokenCheck};
 #[doc(inline)]
-pub use model::config::{ConfigError, NodeConfig, PortRange, Rebalance, SecurityLevel};
+pub use model::config::{ConfigError, NodeConfig, PortRange, Rebalance, Trial};
 pub use model::stored_state::{DamagedState, StoredState};
 pub use verifier::Verifier;
 pub use worker::Worker;

@@ -45,7 +45,6 @@ impl Protection {
             fields.push(PROTECTION_HEADER.as_bytes(), name.as_bytes());
         }
         if let Some((_, name)) = FILTER_NAMES.iter().find(|(protection, _)| *protection == self) {
-            // Nodes before 0.1.5 read only the first header.
             Self::Yield.write_header(fields);
             fields.push(FILTER_HEADER.as_bytes(), name.as_bytes());
         }
@@ -62,8 +61,8 @@ impl Protection {
     }
 }
 
-/// Whom an agent without credentials means to serve. At security level 3, a call that the entry node
-/// has not checked needs an agent with credentials or with a declaration (`spec/protection.md`).
+/// Whom an agent without credentials means to serve. A call that the entry node has not
+/// checked needs an agent with credentials or with a declaration (`spec/protection.md`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Declaration {
     /// The agent has an allowlist.
@@ -144,13 +143,15 @@ pub enum Restriction {
     Denylist,
     /// The credentials that another restriction requires are not needed for some paths.
     PublicPaths,
-    /// The server has security level 3, and the endpoint is neither public nor protected.
+    /// The endpoint is neither public nor protected.
     Undeclared,
+    /// The same on a trial server, which admits the clients on its own machine.
+    Local,
 }
 
 impl Restriction {
     /// All restrictions, in the order in which they are listed.
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Blocked,
         Self::Private,
         Self::Token,
@@ -163,6 +164,7 @@ impl Restriction {
         Self::Denylist,
         Self::PublicPaths,
         Self::Undeclared,
+        Self::Local,
     ];
 
     /// Returns the bit in the first two bytes of an ACCESS frame, read as a little-endian number.
@@ -180,6 +182,7 @@ impl Restriction {
             Self::Denylist => 11,
             Self::PublicPaths => 12,
             Self::Undeclared => 14,
+            Self::Local => 15,
         }
     }
 
@@ -211,6 +214,7 @@ impl Restriction {
             Self::Denylist => "denylist",
             Self::PublicPaths => "public_paths",
             Self::Undeclared => "undeclared",
+            Self::Local => "local",
         }
     }
 }
@@ -233,6 +237,10 @@ pub struct AccessReport {
 }
 
 impl AccessReport {
+    pub(crate) fn has(&self, restriction: Restriction) -> bool {
+        self.restrictions.contains(&restriction)
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let [restrictions, more] = Restriction::to_bits(&self.restrictions).to_le_bytes();
         let flags = more
@@ -264,8 +272,6 @@ pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
 pub const DISPLACED: &str = "displaced";
 /// The code with which an agent gives up a generated name that another machine serves.
 pub const NAME_IN_USE: &str = "name_in_use";
-/// The code with which an agent gives up because one of its restrictions is empty or misspelled.
-pub const SETTING_IGNORED: &str = "setting_ignored";
 /// A header in the handshakes of tunnels and links. Without it, agents of 0.1.6 would serve despite
 /// an empty password setting, and nodes of 0.1.6 would refuse forwarded calls.
 pub(crate) const SECURITY_LEVEL_HEADER: &str = "x-pico-security-level";

@@ -34,6 +34,8 @@ pub(crate) enum Requirement<'a> {
     Impossible(&'static str),
     /// No client can meet the condition, because nobody has declared the endpoint public.
     Undeclared,
+    /// The same on a trial server, which admits the clients on its own machine.
+    Local,
     /// This endpoint is offline, and its next agent may declare it public.
     Declaration(&'a str),
     Token,
@@ -140,7 +142,10 @@ impl<'a> Audience<'a> {
                 || credentials.any(|condition| !condition.scope.public_paths.is_empty());
         }
         let mut others = self.conditions.iter().filter(|condition| {
-            matches!(condition.requirement, Requirement::Networks(_) | Requirement::Undeclared)
+            matches!(
+                condition.requirement,
+                Requirement::Networks(_) | Requirement::Undeclared | Requirement::Local
+            )
         });
         others.clone().next().is_some()
             && others.all(|one| one.scope.only.is_some() || !one.scope.public_paths.is_empty())
@@ -192,6 +197,7 @@ impl Requirement<'_> {
     fn restriction(self) -> Option<Restriction> {
         match self {
             Self::Undeclared => Some(Restriction::Undeclared),
+            Self::Local => Some(Restriction::Local),
             Self::Token => Some(Restriction::Token),
             Self::Certificate => Some(Restriction::Certificate),
             Self::Password(_) => Some(Restriction::Password),
@@ -212,6 +218,7 @@ impl Requirement<'_> {
     fn label(self) -> Option<&'static str> {
         match self {
             Self::Undeclared | Self::Impossible(_) => Some("nobody"),
+            Self::Local => Some("the server's machine"),
             Self::Token => Some("token"),
             Self::Certificate => Some("certificate"),
             Self::Password(_) => Some("password"),
@@ -240,6 +247,7 @@ impl Requirement<'_> {
             Self::Nothing
             | Self::Impossible(_)
             | Self::Undeclared
+            | Self::Local
             | Self::Token
             | Self::Certificate
             | Self::Paths(_) => "other paths",
@@ -331,12 +339,15 @@ impl Comparer {
 
     fn implies(&mut self, new: Requirement<'_>, old: Requirement<'_>) -> bool {
         use Requirement::{
-            AgentCredentials, AgentNetworks, Certificate, Declaration, Login, Methods, Networks,
-            Password, Paths, Private, Token,
+            AgentCredentials, AgentNetworks, Certificate, Declaration, Local, Login, Methods,
+            Networks, Password, Paths, Private, Token,
         };
         match (new, old) {
             // A token also passes a login.
-            (Token | Private(_), Token) | (Certificate, Certificate) | (Token, Login(_)) => true,
+            (Token | Private(_), Token)
+            | (Certificate, Certificate)
+            | (Local, Local)
+            | (Token, Login(_)) => true,
             (Password(new), Password(old)) => {
                 let key = [new.allocation_id(), old.allocation_id()];
                 *self.has_no_new_users.entry(key).or_insert_with(|| new.is_subset_of(old))

@@ -39,7 +39,9 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
         }
     }
     // A rule that states `inherit` has another effect above a rule for one endpoint than below it.
-    if all.file().any(|rule| matches!(rule.inheritance, Inheritance::Stated | Inheritance::ByLevel))
+    if all
+        .file()
+        .any(|rule| matches!(rule.inheritance, Inheritance::Stated | Inheritance::Unstated))
     {
         patterns.extend(
             all.file().map(|rule| format!("{} {}", rule.endpoint.as_str(), rule.states_token)),
@@ -66,6 +68,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         deny_networks,
         inheritance,
         states_token: _,
+        http_only: _,
         passthrough,
     } = rule;
     let access = match authentication {
@@ -84,7 +87,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         networks.iter().map(|network| network.trunc().to_string()).collect();
     let mut sum =
         digest(&json!([endpoint.as_str(), access, methods, paths, networks, passthrough]));
-    // The keys of later versions count only if they are set, so that older nodes get the same sum.
+    // These keys count only if they are set, so that nodes of other versions get the same sum.
     let allow: Option<Vec<_>> = rule.allow_list().map(|list| list.entries().collect());
     if allow.is_some() || !public_paths.is_empty() || *cors_preflight {
         sum = digest(&json!([sum, allow, public_paths, cors_preflight]));

@@ -39,7 +39,7 @@ pub(super) struct Layer<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Omitted {
     Nothing,
-    /// The password or login of a pattern, for a TCP or UDP endpoint at security level 3.
+    /// The password or login of a pattern, for a TCP or UDP endpoint.
     Credentials,
     /// The credentials and the allowlist, for a path outside of `protected-paths`.
     Protection,
@@ -49,9 +49,11 @@ enum Omitted {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
     File,
-    /// A rule of the file without `inherit`, on a proxy port that requires tokens. It decides the
-    /// authentication even if it states none, so that no tenant can replace the token.
+    /// A rule of the file without `inherit`, for clients that need a token. It decides the
+    /// authentication even if it states none, so that no later rule can replace the token.
     FileWithTokens,
+    /// A wider rule of the file whose `passthrough` a rule without `inherit` does not adopt.
+    WiderInFile,
     Managed,
     /// A managed rule that only its `inherit` keeps from being overridden by the file.
     BelowFile,
@@ -87,6 +89,10 @@ impl<'a> EffectiveRule<'a> {
     /// Keeps the layers that follow from replacing the token of the proxy port.
     pub(super) fn keep_tokens(&mut self) {
         let last = self.others.last_mut().unwrap_or(&mut self.first);
+        // An earlier layer has then kept the tokens.
+        if last.role == Role::WiderInFile {
+            return;
+        }
         last.role = Role::FileWithTokens;
         let last = *last;
         self.adopt_grants(last);
@@ -101,10 +107,11 @@ impl<'a> EffectiveRule<'a> {
         self.omit(Omitted::Protection, |layer| layer.rule.protected_paths.excludes(head))
     }
 
-    /// Returns the rules without the passwords and logins of patterns.
-    pub(crate) fn without_credentials_of_patterns(&self) -> Self {
+    /// Returns the rules for TCP and UDP: without the passwords and logins of `all` patterns, or else
+    /// of those that are only for HTTP.
+    pub(super) fn without_credentials_of_patterns(&self, all: bool) -> Self {
         self.omit(Omitted::Credentials, |layer| {
-            !layer.rule.endpoint.is_single() && !layer.is_closed()
+            (all || layer.rule.http_only) && !layer.rule.endpoint.is_single() && !layer.is_closed()
         })
     }
 
@@ -150,11 +157,11 @@ impl<'a> EffectiveRule<'a> {
         if decides || rule.has_exemptions() {
             self.exemptions.get_or_insert(layer);
         }
-        self.passthrough |= rule.passthrough && role != Role::BelowFile;
+        self.passthrough |= layer.passes_through();
     }
 
-    /// Returns whether `layer` has an `access: public` that lower security levels ignore. Level 3
-    /// applies more rules than they do, and that must not open an endpoint.
+    /// Returns whether `layer` has an `access: public` that must not open the endpoint, because the
+    /// file overrides it, or because it lies below a password that TCP and UDP omit.
     fn blocks_public_access(&self, layer: Layer<'a>) -> bool {
         let hides_credentials = |earlier: &Layer<'a>| {
             earlier.omitted == Omitted::Credentials && earlier.has_own_credentials()
@@ -233,7 +240,7 @@ impl<'a> EffectiveRule<'a> {
     }
 
     pub(super) fn is_passthrough_by_file(&self) -> bool {
-        self.layers().any(|layer| layer.is_from_file() && layer.rule.passthrough)
+        self.layers().any(|layer| layer.is_from_file() && layer.passes_through())
     }
 
     /// Returns whether a rule restricts methods or paths, which only HTTP requests have.
@@ -428,16 +435,25 @@ impl<'a> EffectiveRule<'a> {
         self.applied_layers().any(|layer| !layer.is_from_file() && layer.rule.endpoint == *pattern)
     }
 
-    /// Returns whether a node below security level 3 would apply fewer of these rules.
-    pub(crate) fn depends_on_level(&self) -> bool {
+    /// Returns whether a node of 0.1.6 below security level 3 would apply fewer of these rules.
+    pub(crate) fn depends_on_unstated_inherit(&self) -> bool {
         let layers = self.applied_layers();
         let mut later =
-            layers.skip_while(|layer| layer.rule.inheritance != Inheritance::ByLevel).skip(1);
+            layers.skip_while(|layer| layer.rule.inheritance != Inheritance::Unstated).skip(1);
         later.any(|layer| match layer.rule.inheritance {
             Inheritance::Implied => false,
             Inheritance::Stated => layer.is_from_file(),
-            Inheritance::Off | Inheritance::ByLevel => true,
+            Inheritance::Off | Inheritance::Unstated => true,
         })
+    }
+
+    /// Returns whether both have the same credentials, exemptions and passthrough.
+    pub(super) fn has_same_grants(&self, other: &Self) -> bool {
+        let exempting =
+            |of: &Self| of.exemptions.map(|layer| layer.rule).filter(|rule| rule.has_exemptions());
+        self.authentication() == other.authentication()
+            && exempting(self) == exempting(other)
+            && self.passthrough == other.passthrough
     }
 
     /// Returns a key of the managed `rule` that has no effect, because the file decides instead.
@@ -464,7 +480,11 @@ impl<'a> From<&'a Rule> for EffectiveRule<'a> {
 
 impl<'a> Layer<'a> {
     const fn is_from_file(self) -> bool {
-        matches!(self.role, Role::File | Role::FileWithTokens)
+        matches!(self.role, Role::File | Role::FileWithTokens | Role::WiderInFile)
+    }
+
+    const fn passes_through(self) -> bool {
+        self.rule.passthrough && !matches!(self.role, Role::BelowFile | Role::WiderInFile)
     }
 
     /// Returns whether the rule has a password, a login or a link.

@@ -335,6 +335,7 @@ impl RuleKeys {
             deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
             inheritance: self.inheritance(),
             states_token: *access == Some(AccessMode::Token),
+            http_only: false,
             passthrough: *passthrough,
         };
         if *access == Some(AccessMode::Token) && !requires_tokens {

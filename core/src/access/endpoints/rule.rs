@@ -49,6 +49,9 @@ pub struct Rule {
     pub inheritance: Inheritance,
     /// Whether the rule has `access: token`, and does not merely follow the proxy port.
     pub(crate) states_token: bool,
+    /// Whether the password or login of a pattern leaves TCP and UDP endpoints alone. In the file and
+    /// in older records it does not, because it may be all that closes their ports.
+    pub(crate) http_only: bool,
     /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
     #[doc(hidden)]
     pub passthrough: bool,
@@ -59,13 +62,13 @@ pub struct Rule {
 pub enum Inheritance {
     /// The rule replaces wider rules, and the endpoints file overrides it.
     Off,
-    /// The rule lacks the key, but inherits because it only denies networks, as in version 0.1.4.
+    /// The rule lacks the key, but inherits because it only denies networks.
     Implied,
     /// The rule has the key.
     Stated,
-    /// The rule is in the endpoints file and lacks the key, so it inherits at security level 3.
-    /// Managed rules still cannot loosen it.
-    ByLevel,
+    /// The rule is in the endpoints file and lacks the key. It inherits the restrictions of wider
+    /// rules, and managed rules cannot loosen it.
+    Unstated,
 }
 
 /// The credentials that a rule requires.
@@ -107,6 +110,7 @@ impl Rule {
             deny_networks: Vec::new(),
             inheritance: Inheritance::Off,
             states_token: false,
+            http_only: false,
             passthrough: false,
         }
     }

@@ -21,8 +21,10 @@ pub struct Rules {
     pub(crate) index: Arc<PatternIndex>,
     pub(super) inheriting: Arc<InheritingRules>,
     managed: SharedMap<Rule>,
-    /// Whether the proxy port requires tokens. This matters only beside managed rules.
+    /// Whether the proxy port requires tokens.
     requires_tokens: bool,
+    /// Whether the rules were written for security level 3 (`spec/protection.md#stored-data`).
+    is_level_three: bool,
     has_passthrough: bool,
     pub(crate) hosts: Hosts,
 }
@@ -76,6 +78,7 @@ impl Rules {
             inheriting: inheriting.into(),
             managed: SharedMap::default(),
             requires_tokens: false,
+            is_level_three: false,
             has_passthrough,
             hosts,
         }
@@ -124,9 +127,9 @@ impl Rules {
         Self { managed, has_passthrough, hosts, ..self.clone() }
     }
 
-    /// Sets whether the proxy port requires tokens.
-    pub(crate) fn with_tokens(self, requires_tokens: bool) -> Self {
-        Self { requires_tokens, ..self }
+    /// Sets the properties of the node that determine how the rules combine.
+    pub(crate) fn for_node(&self, requires_tokens: bool, is_level_three: bool) -> Self {
+        Self { requires_tokens, is_level_three, ..self.clone() }
     }
 
     /// Returns the rules as they will be once the managed rule for `key` is set or deleted.
@@ -148,9 +151,38 @@ impl Rules {
         self.combine(endpoint.as_str())
     }
 
+    /// Like [`Self::of`], for a TCP or UDP endpoint, or for those of a pattern.
+    #[doc(hidden)]
+    pub fn of_raw(&self, name: &str) -> Option<EffectiveRule<'_>> {
+        // A TCP client needs a token even if the proxy port requires none.
+        let all = self.combine_layers(name, true)?;
+        Some(all.without_credentials_of_patterns(self.is_level_three))
+    }
+
     /// Combines the rules for an endpoint ID, or those that cover a whole pattern.
     pub(crate) fn combine(&self, name: &str) -> Option<EffectiveRule<'_>> {
+        self.combine_layers(name, self.requires_tokens)
+    }
+
+    fn combine_layers(&self, name: &str, needs_token: bool) -> Option<EffectiveRule<'_>> {
         let mut effective = None;
+        // A rule without `inherit` may have been written to replace the wider rules. It must not
+        // admit more clients now, so it keeps its token and does not adopt their passthrough.
+        let mut wider_role = Role::File;
+        let mut push_file_rule = |rule| {
+            let rule: &Rule = rule;
+            let mut role = wider_role;
+            if role == Role::File
+                && rule.inheritance == Inheritance::Unstated
+                && !self.is_level_three
+            {
+                wider_role = Role::WiderInFile;
+                if needs_token {
+                    role = Role::FileWithTokens;
+                }
+            }
+            EffectiveRule::push(&mut effective, rule, role);
+        };
         let position = self.index.first_match(name);
         let mut replaced = Vec::new();
         if !self.inheriting.all.is_empty() {
@@ -158,17 +190,17 @@ impl Rules {
                 if position.is_some_and(|position| position < *rules_above) {
                     replaced.push(rule);
                 } else {
-                    EffectiveRule::push(&mut effective, rule, Role::File);
+                    push_file_rule(rule);
                 }
             }
         }
         let last_in_file = position.and_then(|position| self.file.get(position));
         if let Some(rule) = last_in_file {
-            EffectiveRule::push(&mut effective, rule, Role::File);
+            push_file_rule(rule);
         }
         let mut managed_role = Role::Managed;
         let binds =
-            |rule: &Rule| matches!(rule.inheritance, Inheritance::Off | Inheritance::ByLevel);
+            |rule: &Rule| matches!(rule.inheritance, Inheritance::Off | Inheritance::Unstated);
         if let Some(in_file) = &mut effective
             && in_file.layers().any(|layer| binds(layer.rule))
         {
@@ -189,6 +221,26 @@ impl Rules {
             EffectiveRule::push(&mut effective, rule, Role::Replaced);
         }
         effective
+    }
+
+    /// Describes the rules of the file that lack `inherit`, and that would admit other clients with it.
+    #[doc(hidden)]
+    pub fn inherit_warnings(&self) -> Vec<String> {
+        let inheriting = self.for_node(self.requires_tokens, true);
+        let is_affected = |rule: &&Rule| {
+            let name = rule.endpoint.as_str();
+            let both = self.combine(name).zip(inheriting.combine(name));
+            rule.inheritance == Inheritance::Unstated
+                && both.is_some_and(|(own, other)| !own.has_same_grants(&other))
+        };
+        let describe = |rule: &Rule| {
+            format!(
+                "the rule for {} inherits the restrictions of a wider rule, but not its access, \
+                 exemptions or passthrough; set inherit to true or false",
+                rule.endpoint.as_str()
+            )
+        };
+        self.file().filter(is_affected).map(describe).collect()
     }
 
     /// Describes how the endpoints file overrides the managed rule for `key`, if it does.

@@ -15,7 +15,6 @@ impl AgentMachine {
     pub(super) fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
         let check = options.health_check.take().filter(|_| options.in_process.is_none());
         let routes = core::mem::take(&mut options.routes);
-        let has_ignored_guard = options.has_ignored_guard;
         if !matches!(self.phase, Phase::Draining(_))
             && let Some(key) = self.listeners.add(&mut self.io, id, options)
         {
@@ -26,7 +25,6 @@ impl AgentMachine {
                 self.with_health_context(|health, cx| health.add(cx, key, check));
             }
             self.tunnels.add_listener(self.io.now(), key, self.listeners.get(key));
-            self.tunnels.set_ignored_guard(key, has_ignored_guard);
             if self.phase == Phase::Running {
                 self.tunnels.start_listener(&mut self.io, key);
             }
@@ -34,15 +32,6 @@ impl AgentMachine {
     }
 
     pub(super) fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
-        if options.has_ignored_guard && self.tunnels.has_seen_level_two() {
-            // No open tunnel may adopt the incomplete rule. The next handshake reports the mistake.
-            let old = self.listeners.release_id(id);
-            self.remove_listeners(old.as_slice());
-            return self.add_listener(id, options);
-        }
-        if let Some(key) = self.listeners.key_of(id) {
-            self.tunnels.set_ignored_guard(key, options.has_ignored_guard);
-        }
         // A predecessor keeps its calls while it drains.
         let draining = self.removed_listeners.iter().copied().filter(|key| {
             let listener = self.listeners.get(*key);
@@ -58,7 +47,7 @@ impl AgentMachine {
                 || self.calls.has_calls_for_listener(key)
                 || self.services.has_resumable(key)
                 || self.services.has_udp_sessions(key))
-            && self.listeners.update(key, &options, self.tunnels.has_seen_level_three())
+            && self.listeners.update(key, &options)
         {
             self.set_routes(key, &options.routes);
             self.tunnels.update_listener(&mut self.io, key, self.listeners.get(key));

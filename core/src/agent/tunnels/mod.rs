@@ -30,9 +30,7 @@ use crate::interface::event::Event;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
-use crate::protocols::protection::{
-    ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED, SECURITY_LEVEL_HEADER, SETTING_IGNORED,
-};
+use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED};
 use crate::protocols::tunnel::Refusal;
 use crate::protocols::{rpc, tcp};
 use crate::routing::EndpointId;
@@ -75,8 +73,6 @@ pub(super) struct Tunnels {
     report_gateway_errors: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
-    has_seen_level_two: bool,
-    has_seen_level_three: bool,
     has_displaced_listener: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
@@ -113,8 +109,6 @@ impl Tunnels {
             report_gateway_errors: options.report_gateways,
             prefer_protected_agents: options.prefer_protected_agents,
             machine: options.machine,
-            has_seen_level_two: false,
-            has_seen_level_three: false,
             has_displaced_listener: false,
             active_listeners: 0,
             ever_online: false,
@@ -219,21 +213,6 @@ impl Tunnels {
             }
             self.report_access_change(io, RegistrationId { index: 0, listener: key });
         }
-    }
-
-    /// Returns whether any node has announced security level 3.
-    pub(super) const fn has_seen_level_three(&self) -> bool {
-        self.has_seen_level_three
-    }
-
-    /// Returns whether any node has announced security level 2.
-    pub(super) const fn has_seen_level_two(&self) -> bool {
-        self.has_seen_level_two
-    }
-
-    /// Records whether a restriction of a listener is empty or misspelled, for later handshakes.
-    pub(super) fn set_ignored_guard(&mut self, listener: ListenerKey, is_ignored: bool) {
-        self.groups.at_mut(listener).has_ignored_guard = is_ignored;
     }
 
     /// Stops reporting the access of a listener that has a successor.
@@ -427,14 +406,6 @@ impl Tunnels {
         conn: ConnId,
         answer: &Fields,
     ) {
-        let is_level_two = answer.get(SECURITY_LEVEL_HEADER).is_some();
-        self.has_seen_level_two |= is_level_two;
-        self.has_seen_level_three |=
-            answer.get(SECURITY_LEVEL_HEADER).is_some_and(|level| level != b"2");
-        if is_level_two && self.group(at).has_ignored_guard {
-            self.uplinks.remove(io, conn);
-            return self.reject_registration(io, at, conn, 412, SETTING_IGNORED.into());
-        }
         if self.group(at).access.needs_login() && !wire::is_support_announced(answer) {
             return self.on_login_unsupported(io, at, conn);
         }

@@ -43,7 +43,6 @@ pub(super) struct RegistrationGroup {
     pub(super) outage: CurrentOutage,
     pub(super) access: AccessView,
     pub(super) role: Option<Role>,
-    pub(super) has_ignored_guard: bool,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
     pub(super) public_urls: Vec<String>,
@@ -73,7 +72,6 @@ impl RegistrationGroup {
             service_name: listener.backend.name.clone(),
             state: ListenerState::Active,
             role: None,
-            has_ignored_guard: false,
             was_online: false,
             is_in_process: listener.backend.in_process_transport.is_some(),
             outage: CurrentOutage::default(),

@@ -22,8 +22,7 @@ impl Tunnels {
     pub(super) fn sharing_terms(&self, at: RegistrationId) -> SharingTerms {
         let group = self.group(at);
         let protection = group.access.protection(self.prefer_protected_agents);
-        let yields = protection.yields_to(Protection::Password)
-            || self.has_seen_level_three && protection == Protection::Unspecified;
+        let yields = protection < Protection::Password;
         let is_displacement_final = yields && group.role != Some(Role::Fallback);
         SharingTerms { machine: self.machine, is_displacement_final }
     }
@@ -42,7 +41,6 @@ impl Tunnels {
         report: AccessReport,
     ) {
         let AccessReport { standby, name_in_use, .. } = report;
-        let has_level_three = self.has_seen_level_three;
         let group = self.group_mut(at);
         let is_current = group.state == ListenerState::Active && !group.access.superseded;
         if is_current && name_in_use && group.role.is_none() {
@@ -50,9 +48,9 @@ impl Tunnels {
             return self.give_up(io, at, NAME_IN_USE);
         }
         group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
-        // At level 3, a fallback takes over only once, because a later protection must last.
+        // A fallback takes over only once, because a later protection must last.
         let active_since = group.access.active_since.unwrap_or(io.now());
-        if has_level_three && io.now().since(active_since) >= TAKEOVER_TIME {
+        if io.now().since(active_since) >= TAKEOVER_TIME {
             group.role = Some(Role::Primary);
         }
         group.access.active_since = (!standby).then_some(active_since);

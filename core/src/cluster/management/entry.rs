@@ -38,6 +38,10 @@ pub(crate) struct Entry<T> {
     /// The entity tag of the last change, if a later write has only repeated that change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) etag: Option<String>,
+    /// Whether a pattern's password or login applies only to HTTP. A node of 0.1.6 would refuse the
+    /// field inside the rule, but ignores it here.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) http_only: bool,
     /// The object, unless it was deleted.
     pub(crate) object: Option<T>,
 }
@@ -59,6 +63,7 @@ impl<T: Object> Entry<T> {
                 deleted: 0,
                 disconnected: None,
                 etag: None,
+                http_only: false,
                 object: None,
             }
         })
@@ -106,6 +111,7 @@ impl<T: Object> Entry<T> {
             }
             Ordering::Equal => {
                 later.etag = None;
+                later.http_only &= earlier.http_only;
                 earlier.seen.0.into_iter().for_each(|write| later.seen.add(write));
                 let object = T::intersect(later.object, earlier.object);
                 Some(Self { generation, deleted, disconnected, object, ..later })

@@ -5,6 +5,7 @@ use super::{
     TenantState, owning_tenant,
 };
 use crate::access::auth::EndpointPattern;
+use crate::access::endpoints::Rule;
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
 use crate::cluster::records::{self, Kind, Record};
@@ -125,7 +126,9 @@ impl Index {
 
     fn apply_rule(&mut self, key: &str, record: &Record) {
         let Ok(pattern) = EndpointPattern::parse(key) else { return };
-        let rule = if let Some(entry) = Entry::<RuleKeys>::decode(record) {
+        let entry = Entry::<RuleKeys>::decode(record);
+        let http_only = entry.as_ref().is_some_and(|entry| entry.http_only);
+        let rule = if let Some(entry) = entry {
             entry.object.filter(|_| entry.generation >= owner_epoch(&self.registry, key))
         } else {
             // The unknown rule may inherit, so the endpoints file must not override it.
@@ -137,6 +140,7 @@ impl Index {
         let active = rule.and_then(|rule| {
             compile(&rule).or_else(|| compile(&RuleKeys::deny_all_in_place_of([&rule])))
         });
+        let active = active.map(|rule| Rule { http_only, ..rule });
         let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
         self.registry.passthrough_rules.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);

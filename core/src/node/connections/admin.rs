@@ -74,9 +74,7 @@ impl AdminConnection {
 
     fn readiness_reply(&self, requires_peers: bool) -> Reply {
         if !self.is_node_ready {
-            let awaits_rules = self.admission.snapshot.registry.is_pending
-                && self.admission.config.security_level
-                    >= crate::node::model::config::SecurityLevel::Two;
+            let awaits_rules = self.admission.snapshot.registry.is_pending;
             let text = if awaits_rules { AWAITS_RULES_TEXT } else { "not ready\n" };
             local_response::plain_text(503, text)
         } else if requires_peers && self.admission.snapshot.is_cut_off {

@@ -5,7 +5,7 @@ use super::membership::Membership;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::records::{self, Input, Kind, NEVER_EXPIRES};
-use crate::node::model::config::{NodeConfig, SecurityLevel};
+use crate::node::model::config::NodeConfig;
 use crate::node::model::directory_entry::BootstrapStage;
 use crate::node::model::stored_state::{INCOMPLETE_KEY, LEFT_VALUE, StoredState};
 
@@ -15,7 +15,6 @@ pub(super) struct Bootstrap {
     stage: BootstrapStage,
     advertised: Option<BootstrapStage>,
     peers: BTreeMap<InstanceId, BootstrapStage>,
-    level: SecurityLevel,
     /// Whether the previous run has left a running cluster.
     has_left: bool,
 }
@@ -39,7 +38,6 @@ impl Bootstrap {
             stage,
             advertised: None,
             peers: BTreeMap::new(),
-            level: config.security_level,
             has_left: config.storage.as_ref().is_some_and(StoredState::has_left),
         }
     }
@@ -47,10 +45,7 @@ impl Bootstrap {
     /// Marks the storage as outdated, unless this is the last node to leave. The others confirm
     /// changes without a node that has left, so its rules may admit clients that they refuse.
     pub(super) fn on_leaving(&self, membership: &Membership, records: &mut records::Machine) {
-        if self.level >= SecurityLevel::Three
-            && self.is_established()
-            && !membership.peers().is_empty()
-        {
+        if self.is_established() && !membership.peers().is_empty() {
             // If the records are full, the next run trusts them, as it does after a crash.
             _ = records.put(Kind::LOCAL, INCOMPLETE_KEY, LEFT_VALUE, NEVER_EXPIRES);
         }
@@ -108,22 +103,18 @@ impl Bootstrap {
         Some(self.stage)
     }
 
+    /// Returns whether the node has the cluster's rules. Until then, it must admit nobody.
     pub(super) fn is_established(&self) -> bool {
         self.stage == BootstrapStage::Established
     }
 
-    /// Returns whether the node must admit nobody, because it may lack the cluster's rules.
-    pub(super) fn awaits_rules(&self) -> bool {
-        self.level >= SecurityLevel::Two && !self.is_established()
-    }
-
     /// Returns whether the node is copying the records of an established node.
-    pub(super) fn is_copying(&self) -> bool {
+    fn is_copying(&self) -> bool {
         !self.is_established()
             && self.peers.values().any(|stage| *stage == BootstrapStage::Established)
     }
 
-    /// Explains why a serving node may lack the cluster's rules, unless it has them or is copying
+    /// Explains why a node lacks the cluster's rules, unless it has them or is copying
     /// them.
     pub(super) fn missing_rules_warning(&self, membership: &Membership) -> Option<String> {
         if self.is_established() || self.is_copying() {
@@ -136,15 +127,13 @@ impl Bootstrap {
                 .find(|(node, _)| self.peers.get(*node) == Some(&BootstrapStage::Searching))?;
             silent.push(format!("a seed of node {}", peer.id));
         }
-        let effect = if self.awaits_rules() {
-            "admits nobody until it has the cluster's rules"
-        } else {
-            "may lack the cluster's rules and revocations"
-        };
         let cause =
             if self.has_left { "was stopped before other nodes" } else { "started without state" };
         let silent = silent.join(", ");
-        Some(format!("the node {cause} and {effect} (no answer from {silent})"))
+        Some(format!(
+            "the node {cause} and admits nobody until it has the cluster's rules (no answer from \
+             {silent})"
+        ))
     }
 }
 
@@ -156,13 +145,13 @@ mod tests {
     use crate::node::control_plane::test_kit::{empty_records, member_config};
 
     #[test]
-    fn empty_node_admits_nobody_at_level_two_while_a_seed_is_silent() {
-        let config = NodeConfig { security_level: SecurityLevel::Two, ..member_config() };
+    fn empty_node_admits_nobody_while_a_seed_is_silent() {
+        let config = member_config();
         let membership = Membership::new(Instant::ZERO, &config, &Seed::from_u64(1));
         let mut records = empty_records();
         let mut bootstrap = Bootstrap::new(&config, &mut records);
         bootstrap.update_stage(&membership, &records, true);
-        assert!(bootstrap.awaits_rules());
+        assert!(!bootstrap.is_established());
         assert!(bootstrap.missing_rules_warning(&membership).unwrap().contains("seed.example"));
         assert_eq!(bootstrap.take_new_stage(&mut records), Some(BootstrapStage::Searching));
         assert_eq!(bootstrap.take_new_stage(&mut records), None);

@@ -113,7 +113,8 @@ impl ControlPlane {
     }
 
     /// Applies a new version of the endpoints file, and logs how it changes access.
-    pub(super) fn set_file_rules(&mut self, rules: Arc<Rules>) {
+    pub(super) fn set_file_rules(&mut self, rules: &Rules) {
+        let rules = Arc::new(self.config.adapt_rules(rules));
         let before = Arc::clone(&self.snapshot);
         self.publish_snapshot(|snapshot| snapshot.set_file_rules(rules));
         self.update_routing(Routing::on_file_rules_changed);

@@ -29,7 +29,8 @@ pub(super) struct Diagnostics {
 
 impl Diagnostics {
     pub(super) fn new(config: &NodeConfig) -> Self {
-        let level = config.security_level.digest().into();
+        // The same rules have another meaning at level 3. Nodes of 0.1.6 send these texts.
+        let level = if config.is_level_three() { "Three" } else { "One" }.into();
         Self { config_digests: [("security-level".into(), Some(level))].into(), ..Self::default() }
     }
 

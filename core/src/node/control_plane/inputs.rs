@@ -95,7 +95,7 @@ impl ControlPlane {
             }
             ToControlPlane::Certificates(update) => self.on_certificate_update(update),
             ToControlPlane::DomainLookedUp(id, answer) => self.on_domain_lookup(id, &answer),
-            ToControlPlane::Rules(rules) => self.set_file_rules(rules),
+            ToControlPlane::Rules(rules) => self.set_file_rules(&rules),
             ToControlPlane::SeedRoute { advertised, source } => {
                 self.diagnostics.set_seed_route(advertised, source);
             }

@@ -257,7 +257,7 @@ impl ControlPlane {
         for revocation in &stored.revocations {
             self.receive(now, ToControlPlane::Revoked(revocation.clone()));
         }
-        if store_level(&mut self.records, self.config.security_level) {
+        if store_level(&mut self.records, self.config.is_level_three()) {
             self.pump_records();
         }
     }

@@ -229,9 +229,7 @@ impl ControlPlane {
         }
         self.publish_revocations();
         self.pump_management();
-        if self.bootstrap.awaits_rules()
-            && let Some(why) = self.missing_rules_warning()
-        {
+        if let Some(why) = self.missing_rules_warning() {
             self.io.emit(HostEvent::RulesMissing { why });
         }
         self.io.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));

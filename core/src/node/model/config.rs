@@ -50,16 +50,18 @@ pub struct NodeConfig {
     /// list, the node starts a new cluster.
     pub seeds: Vec<(String, u16)>,
     /// Whether the node finishes if it finds no seed in time. With `false`, the default, it keeps
-    /// trying. Meanwhile it serves alone, unless it has no stored state above security level 1.
+    /// trying. Meanwhile it serves alone if it has stored the cluster's rules.
     pub abort_if_join_fails: bool,
     /// Confirms that only the cluster's nodes can use the TCP connections of the gossip port: either
     /// the driver authenticates and encrypts them, or the network is trusted. With `false`, the
     /// default, the node refuses cluster keys and any gossip address other than loopback.
     pub gossip_port_is_secured: bool,
 
-    /// Which safe defaults and refusals apply. The default is [`SecurityLevel::One`], and
-    /// [`SecurityLevel::Three`] is recommended. Use the same level on all nodes of a cluster.
-    pub security_level: SecurityLevel,
+    /// Whether clients on the node's own machine may reach undeclared endpoints.
+    pub trial: Trial,
+    /// Whether the rules were written for security level 3 of version 0.1.6, even if the storage
+    /// does not record that (`spec/protection.md#stored-data`). The default is `false`.
+    pub has_level_three_rules: bool,
     /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
     /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
     /// requires a token.
@@ -238,7 +240,8 @@ impl NodeConfig {
             seeds: Vec::new(),
             abort_if_join_fails: false,
             gossip_port_is_secured: false,
-            security_level: SecurityLevel::One,
+            trial: Trial::default(),
+            has_level_three_rules: false,
             token_ports: Vec::new(),
             rules: Arc::default(),
             quotas: Quotas::default(),
@@ -303,11 +306,40 @@ impl NodeConfig {
     /// and only needed at startup.
     pub(in crate::node) fn to_shared(&self) -> Arc<Self> {
         let mut config = self.clone();
+        config.trial = if self.is_trial() { Trial::Always } else { Trial::Never };
+        config.has_level_three_rules = self.is_level_three();
         config.storage = None;
         if config.quotas.workers == 0 {
             config.quotas.workers = config.workers;
         }
         Arc::new(config)
+    }
+
+    /// Returns whether the node admits the clients on its own machine to undeclared endpoints.
+    pub fn is_trial(&self) -> bool {
+        match self.trial {
+            Trial::Always => true,
+            Trial::Never => false,
+            Trial::IfUnconfigured => {
+                self.token_ports.is_empty()
+                    && self.rules.file().next().is_none()
+                    && self.storage.is_none()
+                    && self.public_url.is_none()
+                    && self.trusted_proxies.is_empty()
+                    && self.layer4_proxies.is_empty()
+                    && self.seeds.is_empty()
+            }
+        }
+    }
+
+    pub(in crate::node) fn is_level_three(&self) -> bool {
+        self.has_level_three_rules || self.storage.as_ref().is_some_and(StoredState::is_level_three)
+    }
+
+    /// Returns the rules of an endpoints file as this node combines them.
+    #[doc(hidden)]
+    pub fn adapt_rules(&self, rules: &Rules) -> Rules {
+        rules.for_node(self.token_ports.contains(&Port::Proxy), self.is_level_three())
     }
 
     /// Returns whether the node restores managed objects, which workers must wait for.
@@ -339,12 +371,7 @@ impl NodeConfig {
 
     /// Returns whether workers must admit nobody until the control plane has sent them the rules.
     pub(in crate::node) fn starts_pending(&self) -> bool {
-        self.has_stored_objects() || self.must_obtain_rules()
-    }
-
-    /// Returns whether the node admits nobody until it has the records of its cluster.
-    pub(in crate::node) fn must_obtain_rules(&self) -> bool {
-        self.security_level >= SecurityLevel::Two && self.starts_empty()
+        self.has_stored_objects() || self.starts_empty()
     }
 
     /// Returns whether the node receives and enforces the managed objects of other nodes.
@@ -381,20 +408,16 @@ impl NodeConfig {
         rpc::Identity { id: self.node_id.clone(), agent }
     }
 
-    /// Returns whether only the security level makes CONNECT and `pico forward` need a token for an
-    /// endpoint with this rule. A rule without `access` must not open the endpoint, or a ban would.
-    pub(crate) fn level_requires_tcp_token(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
-        self.security_level >= SecurityLevel::Two
-            && !self.token_ports.contains(&Port::Proxy)
-            && rule.is_none_or(|rule| !rule.states_access())
+    /// Returns whether CONNECT and `pico forward` need a token although neither the proxy port nor
+    /// `rule` requires one. A rule without `access` must not open the endpoint, or a ban would.
+    pub(crate) fn requires_tcp_token(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
+        !self.token_ports.contains(&Port::Proxy) && rule.is_none_or(|rule| !rule.states_access())
     }
 
     /// Returns whether only an agent's declaration can grant an HTTP request that has passed the
     /// checks of `rule`, unless its path is exempt.
     pub(crate) fn requires_grant(&self, rule: Option<&EffectiveRule<'_>>) -> bool {
-        self.security_level >= SecurityLevel::Three
-            && !self.checks_every_client()
-            && !rule.is_some_and(|rule| rule.grants(None))
+        !self.checks_every_client() && !rule.is_some_and(|rule| rule.grants(None))
     }
 
     /// Returns whether the proxy port requires a token or a certificate, unless a rule lifts that.
@@ -412,45 +435,20 @@ impl NodeConfig {
     }
 }
 
-/// Selects what a node does where a mistake and a deliberate use are the same input.
+/// When a node is a trial server (`spec/protection.md#trial-servers`).
 ///
-/// A higher level adds defaults and refusals. Level 3 also changes how some rules combine.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
-pub enum SecurityLevel {
-    /// Assumes the deliberate use, as version 0.1.4 does.
+/// An endpoint is closed unless it is protected or declared public. A trial server also admits the
+/// clients on its own machine to such an endpoint, unless they send a forwarded address.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub enum Trial {
+    /// If nothing could protect or publish a site: the node has no tokens, rules, storage, public
+    /// URL, trusted proxies or seeds.
     #[default]
-    One,
-    /// Assumes the mistake, and requires an explicit request for the deliberate use.
-    Two,
-    /// Like [`Two`](Self::Two), and an endpoint is closed unless it is protected or declared public.
-    Three,
-}
-
-impl SecurityLevel {
-    /// Returns the value by which nodes compare their levels. Released nodes send these texts.
-    pub(in crate::node) const fn digest(self) -> &'static str {
-        match self {
-            Self::One => "One",
-            Self::Two => "Two",
-            Self::Three => "Three",
-        }
-    }
-
-    /// Returns the level as it is written in the configuration and in headers.
-    pub(in crate::node) const fn number(self) -> &'static [u8] {
-        match self {
-            Self::One => b"1",
-            Self::Two => b"2",
-            Self::Three => b"3",
-        }
-    }
-
-    /// Returns the part of an endpoint's rules that applies to TCP and UDP.
-    #[doc(hidden)]
-    pub fn raw_rule(self, rule: Option<EffectiveRule<'_>>) -> Option<EffectiveRule<'_>> {
-        if self < Self::Three { rule } else { Some(rule?.without_credentials_of_patterns()) }
-    }
+    IfUnconfigured,
+    /// With any configuration, as in a local cluster for tests.
+    Always,
+    /// With no configuration.
+    Never,
 }
 
 /// Rebalancing settings: when and how fast a node with more than its share of the cluster's

@@ -48,9 +48,10 @@ impl Snapshot {
     pub(in crate::node) fn initial(config: &NodeConfig) -> Arc<Self> {
         let registry = Registry { is_pending: config.starts_pending(), ..Registry::default() };
         let public_host = config.public_url.as_ref().map(PublicUrl::bare_host);
+        let rules = Arc::new(config.adapt_rules(&config.rules));
         Arc::new(Self {
-            rules: Arc::clone(&config.rules),
-            file_rules: Arc::clone(&config.rules),
+            rules: Arc::clone(&rules),
+            file_rules: rules,
             registry: Arc::new(registry),
             challenges: None,
             certificate_files: Arc::clone(&config.certificate_files),
@@ -155,8 +156,7 @@ impl Snapshot {
                 wildcards: wildcards.clone(),
                 server_names: self.server_names.clone(),
             });
-            let all = self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts);
-            Arc::new(all.with_tokens(self.requires_tokens))
+            Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts))
         };
     }
 

@@ -4,7 +4,6 @@ use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
-use crate::node::model::config::SecurityLevel;
 
 /// The state that earlier runs of a node have stored. Clones share their records.
 #[derive(Clone, Debug)]
@@ -35,10 +34,10 @@ impl StoredState {
         Self { now, records: Arc::new(records), revocations }
     }
 
-    /// Returns whether the run that has stored `records` had security level 3.
-    #[doc(hidden)]
-    pub fn had_level_three(records: &[Record]) -> bool {
-        local_record(records, LEVEL_THREE_KEY).is_some_and(|mark| mark.value.is_some())
+    /// Returns whether the records were written at security level 3.
+    pub(in crate::node) fn is_level_three(&self) -> bool {
+        let mark = local_record(&self.records, LEVEL_THREE_KEY);
+        mark.is_some_and(|mark| mark.value.as_deref() == Some(LEVEL_THREE_VALUE))
     }
 
     /// Returns whether an earlier run has had the cluster's records, and has not marked them as
@@ -66,20 +65,15 @@ impl StoredState {
     }
 }
 
-/// Records whether this run has security level 3. Returns whether the records may have changed.
-pub(in crate::node) fn store_level(records: &mut records::Machine, level: SecurityLevel) -> bool {
-    let is_level_three = level >= SecurityLevel::Three;
-    let is_marked = records.get(Kind::LOCAL, LEVEL_THREE_KEY).is_some();
-    if !records.has_storage() || is_marked == is_level_three {
-        return false;
+/// Records what the stored rules mean. Returns whether the records may have changed.
+pub(in crate::node) fn store_level(records: &mut records::Machine, is_level_three: bool) -> bool {
+    let value = if is_level_three { LEVEL_THREE_VALUE } else { NO_LEVEL_VALUE };
+    let is_changed = records.get(Kind::LOCAL, LEVEL_THREE_KEY).is_none_or(|old| *old != *value);
+    if is_changed {
+        // If the records are full, the next start tries again.
+        _ = records.put(Kind::LOCAL, LEVEL_THREE_KEY, value, NEVER_EXPIRES);
     }
-    // If the records are full, the next start tries again.
-    if is_level_three {
-        _ = records.put(Kind::LOCAL, LEVEL_THREE_KEY, &[], NEVER_EXPIRES);
-    } else {
-        _ = records.delete(Kind::LOCAL, LEVEL_THREE_KEY);
-    }
-    true
+    is_changed
 }
 
 fn local_record<'a>(records: &'a [Record], key: &[u8]) -> Option<&'a Record> {
@@ -101,5 +95,10 @@ pub(in crate::node) const SINGLE_KEY: &[u8] = b"single";
 /// The key of the local record with the gossip address and the ID of the node's latest run in a
 /// cluster.
 pub(in crate::node) const IDENTITY_KEY: &[u8] = b"identity";
-/// The key of the local record that exists while the node has security level 3.
+/// The key of a local record that every node stores. After a downgrade, it keeps version 0.1.6 from
+/// starting without `security-level`, which would open all undeclared endpoints.
 const LEVEL_THREE_KEY: &[u8] = b"level-3";
+/// The value of that record once the node has run with `security-level: 3`.
+const LEVEL_THREE_VALUE: &[u8] = b"";
+/// The value of that record on any other node.
+const NO_LEVEL_VALUE: &[u8] = b"unset";

@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::cluster::api::management::{AccessChange, Warnings};
 use crate::cluster::management::owning_tenant;
 use crate::node::api::management::summarize;
-use crate::node::model::config::SecurityLevel;
 use crate::node::model::snapshot::Snapshot;
 use crate::protocols::protection::Declaration;
 use crate::routing::{EndpointId, PlainNames as _, TenantFilter};
@@ -159,8 +158,8 @@ impl Comparison<'_> {
             }
             change.side_effect = stated
                 .is_some_and(|stated| findings.comparer.lost_condition(&stated, new).is_some());
-            let replaces_credentials = self.after.config.security_level >= SecurityLevel::Two
-                && credentials(old).is_some_and(|before| Some(before) != credentials(new));
+            let replaces_credentials =
+                credentials(old).is_some_and(|before| Some(before) != credentials(new));
             if replaces_credentials {
                 change.warning_code = Some("credentials_changed".into());
             } else if change.side_effect {

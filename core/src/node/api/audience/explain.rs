@@ -202,6 +202,7 @@ fn describe(
         Requirement::Nothing => "no credentials are required".into(),
         Requirement::Impossible(why) => format!("nobody can connect: {why}"),
         Requirement::Undeclared => "nobody can connect: the endpoint is not declared public".into(),
+        Requirement::Local => "clients must be on the server's machine".into(),
         Requirement::Declaration(_) => "the agent must be public or protected".into(),
         Requirement::Token => "clients need a token for the endpoint".into(),
         Requirement::Certificate => "clients need a client certificate".into(),

@@ -19,7 +19,7 @@ use crate::cluster::history::History;
 use crate::cluster::management::owning_tenant;
 use crate::interface::host::Port;
 use crate::node::api::node_view::AgentProtection;
-use crate::node::model::config::{NodeConfig, SecurityLevel};
+use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
 use crate::protocols::protection::{Declaration, Restriction};
 use crate::routing::{EndpointId, Protocol, RouteKey, Routes};
@@ -67,9 +67,9 @@ impl Way {
 impl<'a> EffectiveAccess<'a> {
     /// Returns who can reach an endpoint, or the endpoints of a pattern, in one way.
     pub(in crate::node) fn audience(self, name: &'a str, way: Way, agents: Agents) -> Audience<'a> {
-        let rule = self.snapshot.rules.combine(name);
+        let rules = &self.snapshot.rules;
         let is_http = way == Way::Http;
-        let rule = if is_http { rule } else { self.config.security_level.raw_rule(rule) };
+        let rule = if is_http { rules.combine(name) } else { rules.of_raw(name) };
         let mut audience = self.server_audience(rule.as_ref(), way);
         if self.snapshot.registry.suspended.get(owning_tenant(name)).is_some() {
             audience.require(Requirement::Impossible("the tenant is suspended"), TENANT);
@@ -92,8 +92,9 @@ impl<'a> EffectiveAccess<'a> {
         }
         if is_http && self.config.requires_grant(rule.as_ref()) {
             let (requirement, source) = match agents {
-                Agents::Undeclared => (Requirement::Undeclared, LEVEL),
-                Agents::Offline => (Requirement::Declaration(name), LEVEL),
+                Agents::Undeclared if self.config.is_trial() => (Requirement::Local, TRIAL),
+                Agents::Undeclared => (Requirement::Undeclared, DEFAULT),
+                Agents::Offline => (Requirement::Declaration(name), DEFAULT),
                 Agents::Declared(Declaration::Public) => (Requirement::Nothing, PUBLIC_FLAG),
                 Agents::Declared(Declaration::Networks) | Agents::Protected => return audience,
             };
@@ -105,9 +106,11 @@ impl<'a> EffectiveAccess<'a> {
 
     /// Returns the conditions of the rules and of the port through which clients arrive.
     fn server_audience(self, rule: Option<&EffectiveRule<'a>>, way: Way) -> Audience<'a> {
-        let needs_agent_token = way == Way::Connect && self.config.level_requires_tcp_token(rule);
-        let token = if needs_agent_token {
-            Some(LEVEL)
+        let needs_agent_token = way == Way::Connect && self.config.requires_tcp_token(rule);
+        let has_keys = self.config.token_ports.contains(&Port::Upstream);
+        let is_local = needs_agent_token && !has_keys && self.config.is_trial();
+        let token = if needs_agent_token && !is_local {
+            Some(DEFAULT)
         } else {
             self.snapshot.requires_tokens.then_some(Source::Other("proxy.auth"))
         };
@@ -117,8 +120,10 @@ impl<'a> EffectiveAccess<'a> {
             (None, Some(source)) => audience.require(Requirement::Token, source),
             (None, None) => {}
         }
-        if needs_agent_token && !self.config.token_ports.contains(&Port::Upstream) {
-            audience.require(Requirement::Impossible(NO_TOKEN_KEYS), LEVEL);
+        if is_local {
+            audience.require(Requirement::Local, TRIAL);
+        } else if needs_agent_token && !has_keys {
+            audience.require(Requirement::Impossible(NO_TOKEN_KEYS), DEFAULT);
         }
         if way == Way::Http && rule.is_some_and(EffectiveRule::is_passthrough) {
             let why = "TLS passthrough needs a TCP agent";
@@ -183,7 +188,7 @@ impl<'a> EffectiveAccess<'a> {
             && !protects(&self.snapshot.file_rules)
     }
 
-    /// Returns whether security level 3 closes an online endpoint, or would close it.
+    /// Returns whether an online endpoint is neither public nor protected.
     pub(in crate::node) fn is_undeclared(self, key: &RouteKey) -> bool {
         key.protocol == Protocol::Http
             && self.agents_of(key.id.as_str(), key.protocol) == Agents::Undeclared
@@ -194,18 +199,14 @@ impl<'a> EffectiveAccess<'a> {
     pub(in crate::node) fn is_online(self, id: &EndpointId, protocol: Protocol) -> bool {
         !self.routes.upstreams(&RouteKey { protocol, id: id.clone() }).is_empty()
     }
-
-    pub(in crate::node) fn is_closed_by_default(self) -> bool {
-        self.config.security_level >= SecurityLevel::Three
-    }
 }
 
 /// Orders lists of restrictions, with the most open list first.
 pub(in crate::node) fn strictness(all: &[Restriction]) -> impl Ord + use<> {
-    use Restriction::{Blocked, Certificate, Networks, PublicPaths, Token, Undeclared};
+    use Restriction::{Blocked, Certificate, Local, Networks, PublicPaths, Token, Undeclared};
     let has = |kind| all.contains(&kind);
     let is_gate = |kind: &Restriction| {
-        kind.is_credential() || matches!(kind, Token | Certificate | Undeclared)
+        kind.is_credential() || matches!(kind, Token | Certificate | Undeclared | Local)
     };
     let has_gate = all.iter().any(is_gate);
     let is_guarded = has_gate || has(Networks);
@@ -213,8 +214,8 @@ pub(in crate::node) fn strictness(all: &[Restriction]) -> impl Ord + use<> {
 }
 
 /// The advice for an endpoint that [`EffectiveAccess::hides_public_agent`].
-pub(in crate::node) const PUBLIC_AGENT_ADVICE: &str = "restart the agent without --public; at \
-    security level 3, the endpoint then stays closed if the rule is deleted or lost";
+pub(in crate::node) const PUBLIC_AGENT_ADVICE: &str = "restart the agent without --public; the \
+    endpoint then stays closed if the rule is deleted or lost";
 /// The advice for an endpoint that is closed because it is undeclared.
 pub(in crate::node) const UNDECLARED_ADVICE: &str = "start the agent with --public, --private, \
     --basic-auth or --allow, or use pico rule set with --access public, credentials or networks";
@@ -222,7 +223,8 @@ pub(in crate::node) const UNDECLARED_ADVICE: &str = "start the agent with --publ
 const AGENT: Source<'static> = Source::Other("the agent");
 const PUBLIC_FLAG: Source<'static> = Source::Other("the agent's --public");
 const DIRECT_WAY: Source<'static> = Source::Other("the port or TLS passthrough");
-const LEVEL: Source<'static> = Source::Other("security-level");
+const DEFAULT: Source<'static> = Source::Other("the server's default");
+const TRIAL: Source<'static> = Source::Other("the trial server");
 const TENANT: Source<'static> = Source::Other("the operator");
 const NEEDS_OWNER_TOKEN: &str = "the endpoint is private, and this client cannot present a token";
 const NO_CREDENTIALS: &str = "the clients of a port cannot present the required credentials";

@@ -1,5 +1,4 @@
-//! Reports how a request changes access, and refuses its side effects at security level 3
-//! (`spec/audience.md`).
+//! Reports how a request changes access, and refuses its side effects (`spec/audience.md`).
 
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
@@ -23,7 +22,7 @@ pub(super) fn check(
     let before = tx.registry();
     let mut baseline = before.clone();
     stated(&mut baseline);
-    if tx.node.access.is_closed_by_default() && !tx.command.is_confirmed {
+    if !tx.command.is_confirmed {
         let mut after = before.clone();
         change(&mut after);
         let changes = compare(tx.node.access, &tx.request.caller, [before, &baseline, &after]);

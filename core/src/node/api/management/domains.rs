@@ -16,7 +16,6 @@ use crate::cluster::management::domain::{
 use crate::cluster::management::{Domain, Entry, owning_tenant};
 use crate::cluster::records::{Kind, NEVER_EXPIRES};
 use crate::node::api::domains::DomainState;
-use crate::node::model::config::SecurityLevel;
 use crate::routing::{EndpointId, PlainNames as _};
 use serde_json::json;
 
@@ -253,7 +252,7 @@ fn require_movable(tx: &Transaction<'_>, key: &str, endpoint: &EndpointId) -> Re
     tx.require_owner(current.as_str())?;
     // The tenant would keep the domain after losing the plain names, without any proof in DNS.
     let is_taken = !is_plain(endpoint) && split_key(key).1 != tx.caller_tenant();
-    if is_taken && tx.node.config.security_level >= SecurityLevel::Two {
+    if is_taken {
         tx.require_operator()?;
     }
     Ok(())

@@ -12,7 +12,6 @@ use crate::cluster::management::{
     Entry, Tenant, credential_prefix, owning_tenant, tenant_rule_records,
 };
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
-use crate::node::model::config::SecurityLevel;
 
 /// What a tenant takes over when it is created or recovered.
 pub(super) struct Takeover {
@@ -47,11 +46,10 @@ impl Takeover {
         self
     }
 
-    /// Takes the names. At security level 2, that fails unless they are unused or `adopt` is set.
+    /// Takes the names. That fails unless they are unused or `adopt` is set.
     pub(super) fn apply(&self, tx: &mut Transaction<'_>, adopt: bool) -> Result<(), Error> {
         if let Some(uses) = self.describe()
             && !adopt
-            && tx.node.config.security_level >= SecurityLevel::Two
         {
             let why = format!(
                 "nothing was changed: {uses}; to give the tenant these names, set adopt (--adopt)"
@@ -196,7 +194,7 @@ pub(super) fn check_delegation(
     let Some(other) = holders.first().filter(|_| tx.caller_tenant().is_none()) else {
         return Ok(None);
     };
-    if !is_holder && tx.node.config.security_level >= SecurityLevel::Two {
+    if !is_holder {
         let why = format!(
             "the tenant {other} already has the plain names; first delete or revoke its \
              credentials with plain names, which pico credential list {other} shows"

@@ -271,6 +271,7 @@ impl Recovery<'_, '_> {
         let mut entry = Entry::<T>::read(self.tx.records, key);
         entry.generation = entry.generation.max(generation);
         entry.created = saved.created;
+        entry.http_only = saved.http_only;
         entry.object.clone_from(&saved.object);
         self.counts.restored += 1;
         self.tx.write_next_version(key, &mut entry, Some(object), NEVER_EXPIRES)

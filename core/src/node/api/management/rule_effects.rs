@@ -18,7 +18,7 @@ pub(super) fn rules_after(
         compile(tx, pattern, keys)
             .or_else(|| compile(tx, pattern, &RuleKeys::deny_all_in_place_of([keys])))
     });
-    snapshot.rules.with_managed_rule(pattern.as_str(), rule).with_tokens(snapshot.requires_tokens)
+    snapshot.rules.with_managed_rule(pattern.as_str(), rule)
 }
 
 /// Refuses a change after which a rule has only a denylist, if the rule would then
@@ -174,12 +174,22 @@ pub(super) fn describe_exceptions(
     })
 }
 
+/// Returns whether the credentials in the next version of a pattern's rule apply only to HTTP. That
+/// is so unless the current credentials guard TCP and UDP, whose ports an edit must not open.
+pub(super) fn is_http_only(tx: &Transaction<'_>, pattern: &EndpointPattern) -> bool {
+    let current = tx.registry().rules.get(pattern.as_str());
+    let guards_raw = !tx.node.config.is_level_three()
+        && current.is_some_and(|rule| rule.authentication.is_required(false) && !rule.http_only);
+    !pattern.is_single() && !guards_raw
+}
+
 const fn has_grants(rule: &Rule) -> bool {
     rule.states_access() || rule.has_exemptions()
 }
 
 fn compile(tx: &Transaction<'_>, pattern: &EndpointPattern, keys: &RuleKeys) -> Option<Rule> {
-    keys.compile(pattern.clone(), tx.node.snapshot.requires_tokens).ok()
+    let rule = keys.compile(pattern.clone(), tx.node.snapshot.requires_tokens).ok()?;
+    Some(Rule { http_only: is_http_only(tx, pattern), ..rule })
 }
 
 const STARTS_INHERITING_MESSAGE: &str = "nothing was changed: a rule with only a denylist would \

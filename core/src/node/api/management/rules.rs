@@ -82,6 +82,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
     let exceptions = rule_effects::describe_exceptions(tx, &pattern, &rule, &new_rules);
     rule_effects::review_access(tx, &pattern, entry.object.as_ref(), Some(&rule))?;
+    entry.http_only = rule_effects::is_http_only(tx, &pattern);
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
     let mut output = Output::new(&to_api(tx, key, entry)?).with_created_status(is_new);
     if let Some(text) = exceptions {

@@ -4,7 +4,7 @@ use super::list::List;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::node::api::node_view::NodeView;
 
-/// Adds the tenants that share the plain names. A partition can cause that at any security level.
+/// Adds the tenants that share the plain names. A partition can cause that.
 pub(super) fn check_plain_names(list: &mut List, node: &NodeView<'_>, unix: u64) {
     let holders = node.plain_name_holders(unix);
     if holders.len() > 1 {

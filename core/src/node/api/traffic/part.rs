@@ -32,7 +32,7 @@ pub(in crate::node) struct TrafficPart {
     pub(super) partly_open: BTreeSet<String>,
     pub(super) agents: AgentAccess,
     /// The restrictions of the most open node for each encoded routing key, as the bits of an ACCESS
-    /// frame. Nodes can differ in their endpoints files and their security levels.
+    /// frame. Nodes can differ in their endpoints files.
     pub(super) widest: BTreeMap<String, u16>,
 }
 

@@ -1,6 +1,6 @@
 //! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
 
-use super::{Admission, ConnectMethod, Refusal, TOKEN_HEADER, find_token};
+use super::{Admission, Refusal, TOKEN_HEADER, find_token};
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
@@ -71,16 +71,15 @@ impl Admission {
     }
 
     /// Extracts the credentials of a TCP connection, which has no session and is never exempt.
+    /// `needs_token` is whether it needs a token that neither the rule nor the port requires.
     pub(in crate::node) fn tcp_credentials(
         &self,
         rule: Option<&EffectiveRule<'_>>,
         endpoint: &EndpointId,
         head: &mut RequestHead,
         known: Option<&Token>,
-        method: ConnectMethod,
+        needs_token: bool,
     ) -> Result<Credentials, Refusal> {
-        let needs_token =
-            method != ConnectMethod::Direct && self.config.level_requires_tcp_token(rule);
         let fields = &mut head.fields;
         if head.method == Method::CONNECT {
             let wants_password =

@@ -67,8 +67,8 @@ impl Admission {
     /// Returns the rules for the HTTP requests of an endpoint, or for its TCP and UDP calls.
     #[inline]
     pub(in crate::node) fn rule(&self, id: &EndpointId, is_raw: bool) -> Option<EffectiveRule<'_>> {
-        let rule = self.snapshot.rules.of(id);
-        if is_raw { self.config.security_level.raw_rule(rule) } else { rule }
+        let rules = &self.snapshot.rules;
+        if is_raw { rules.of_raw(id.as_str()) } else { rules.of(id) }
     }
 
     /// Returns whether a call needs no grant from a rule, because of the way in which it arrives.
@@ -80,7 +80,7 @@ impl Admission {
     ) -> bool {
         self.config.checks_every_client()
             || method.is_some_and(|method| {
-                method == ConnectMethod::Direct || self.config.level_requires_tcp_token(rule)
+                method == ConnectMethod::Direct || self.config.requires_tcp_token(rule)
             })
     }
 
@@ -95,10 +95,23 @@ impl Admission {
         head: &RequestHead,
         peer: IpAddr,
     ) -> bool {
-        ["x-forwarded-for", "forwarded", "x-real-ip"]
-            .iter()
-            .any(|name| head.fields.get(name).is_some())
-            && !self.proxies().is_trusted_proxy(peer)
+        has_forwarded_address(head) && !self.proxies().is_trusted_proxy(peer)
+    }
+
+    /// Returns whether a request from `peer` to the address `local` has the grant of a trial server.
+    /// A proxy on the same machine must not pass that grant on to its clients.
+    #[inline]
+    pub(in crate::node) fn has_trial_grant(
+        &self,
+        head: &RequestHead,
+        peer: IpAddr,
+        local: Option<SocketAddr>,
+    ) -> bool {
+        let is_on_own_machine = || {
+            let peer = peer.to_canonical();
+            peer.is_loopback() || local.is_some_and(|local| local.ip().to_canonical() == peer)
+        };
+        self.config.is_trial() && is_on_own_machine() && !has_forwarded_address(head)
     }
 
     /// Checks that the connection is within the connection limit and its address's quota.
@@ -165,6 +178,11 @@ pub(in crate::node) fn check_path_and_method(
     rule.check_request(head, method).map_err(Refusal::ByList)?;
     strip_override_headers(&mut head.fields);
     Ok(())
+}
+
+fn has_forwarded_address(head: &RequestHead) -> bool {
+    let names = ["x-forwarded-for", "forwarded", "x-real-ip"];
+    names.iter().any(|name| head.fields.get(name).is_some())
 }
 
 const NOT_READY_MESSAGE: &str =

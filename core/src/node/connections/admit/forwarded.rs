@@ -49,11 +49,12 @@ impl Admission {
         let rule = self.rule(&key.id, key.protocol != Protocol::Http);
         let rule = rule.as_ref();
         let misses_rule = !entry.has_objects && rule.is_some_and(EffectiveRule::has_managed_rule);
-        let misses_layer = !entry.is_strict && rule.is_some_and(EffectiveRule::depends_on_level);
+        let misses_layer =
+            !entry.is_strict && rule.is_some_and(EffectiveRule::depends_on_unstated_inherit);
         // An entry node names the user only after it has verified a token for the endpoint.
         let misses_token = !entry.is_strict
             && key.protocol == Protocol::Tcp
-            && self.config.level_requires_tcp_token(rule)
+            && self.config.requires_tcp_token(rule)
             && head.fields.get(USER_HEADER).is_none()
             && !self.may_be_direct(key, head);
         !(misses_rule || misses_layer || misses_token)

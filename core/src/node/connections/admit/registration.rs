@@ -7,7 +7,6 @@ use crate::cluster::history::AgentReport;
 use crate::interface::host::Port;
 use crate::node::connections::shortcuts;
 use crate::node::model::access::Access;
-use crate::node::model::config::SecurityLevel;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
 use crate::protocols::protection::{self, Declaration, Protection, SharingTerms};
@@ -104,15 +103,11 @@ impl Admission {
         }
         let mut sharing = SharingTerms::from_headers(&request.head.fields);
         let audience = Declaration::from_headers(&request.head.fields);
-        let level = self.config.security_level;
         // A grant must not come back when a protected agent stops.
-        sharing.is_displacement_final |= level >= SecurityLevel::Three;
-        if level < SecurityLevel::Two {
-            // Agents without a name may be deliberate replicas.
-            sharing.machine = None;
-        } else {
-            response.fields.push(protection::SECURITY_LEVEL_HEADER.as_bytes(), level.number());
-        }
+        sharing.is_displacement_final = true;
+        response
+            .fields
+            .push(protection::SECURITY_LEVEL_HEADER.as_bytes(), protection::SECURITY_LEVEL);
         let origin = AgentOrigin {
             address: self.proxies().client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
@@ -125,7 +120,7 @@ impl Admission {
                 (false, Protocol::Tcp | Protocol::Udp) => {
                     Protection::from_filter_header(&request.head.fields).unwrap_or_default()
                 }
-                (false, Protocol::Http) => self.http_protection(&request.head),
+                (false, Protocol::Http) => http_protection(&request.head),
             },
             audience,
             restrictions: 0,
@@ -134,17 +129,12 @@ impl Admission {
         };
         Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })
     }
+}
 
-    /// Returns the protection of an HTTP agent. Only level 1 assumes that an open agent is meant to
-    /// serve beside one with a password.
-    fn http_protection(&self, head: &RequestHead) -> Protection {
-        let stated = Protection::from_headers(&head.fields);
-        if stated == Protection::Unspecified && self.config.security_level >= SecurityLevel::Two {
-            Protection::Yield
-        } else {
-            stated
-        }
-    }
+/// Returns the protection of an HTTP agent. An open agent never serves beside one with a password.
+fn http_protection(head: &RequestHead) -> Protection {
+    let stated = Protection::from_headers(&head.fields);
+    if stated == Protection::Unspecified { Protection::Yield } else { stated }
 }
 
 /// Returns the routing key that a registration request names, and whether the path is

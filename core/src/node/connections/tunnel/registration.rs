@@ -11,7 +11,6 @@ use crate::cluster::history::Cause;
 use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::AgentOrigin;
 use crate::node::model::access::Lease;
-use crate::node::model::config::SecurityLevel;
 use crate::protocols::checked;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
@@ -74,10 +73,10 @@ impl Registration {
     /// Returns whether the agent may receive a call, given the entry node's mark. The agent receives
     /// the mark too, because a reload can withdraw its declaration before the tunnel closes.
     #[inline]
-    pub(super) fn admit_mark(&self, fields: &mut Fields, level: SecurityLevel) -> bool {
+    pub(super) fn admit_mark(&self, fields: &mut Fields) -> bool {
         match checked::read(fields) {
             Some(true) => return true,
-            None if level < SecurityLevel::Three => return true,
+            // A node of 0.1.6 below security level 3 marks only the calls that it has checked.
             None => checked::mark(fields, false),
             Some(false) => {}
         }

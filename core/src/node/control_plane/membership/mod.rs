@@ -136,7 +136,7 @@ impl Membership {
             join_deadline,
             expects_peers_from: Some(join_deadline.min(now + WARN_INTERVAL_MIN)),
             outdated_node: None,
-            join_log: if config.must_obtain_rules() {
+            join_log: if config.starts_empty() {
                 JoinLogCondition::SyncAndRules
             } else {
                 JoinLogCondition::Sync

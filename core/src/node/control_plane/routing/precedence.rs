@@ -5,6 +5,7 @@ use super::generated_names::GeneratedNames;
 use super::{Action, Actions};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::audience::Agents;
 use crate::node::api::node_view::AgentProtection;
 use crate::node::message::{AgentDeclaration, ToWorker};
@@ -12,7 +13,7 @@ use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
 use crate::protocols::protection::{
     AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
 };
-use crate::routing::{EndpointId, RouteChange, RouteKey, Routes, ShortKey, Target};
+use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target};
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
 #[derive(Default, Debug)]
@@ -51,7 +52,7 @@ enum StandbyCause {
     NameInUse,
     /// Another agent is better protected, or has been.
     LessProtected,
-    /// Security level 3 would refuse the calls that another agent is declared to serve.
+    /// The target would refuse the calls that another agent is declared to serve.
     Undeclared,
 }
 
@@ -211,13 +212,26 @@ impl Precedence {
             let cause = self.standby_cause(key, target);
             report.standby = cause.is_some_and(|cause| cause != StandbyCause::Undeclared);
             report.name_in_use = self.is_name_in_use(key, target);
-            if let Target::Tunnel { worker, conn } = target
-                && let Some((agent, sent)) = self.tunnels.get_mut(&target)
-                && sent.replace(report.clone()).as_ref() != Some(&report)
-                && agent.wants_access_reports
-            {
+            if cause == Some(StandbyCause::Undeclared) && report.has(Restriction::Local) {
+                // Not even the clients of a trial server reach this agent.
+                report.restrictions = vec![Restriction::Blocked, Restriction::Undeclared];
+            }
+            let Target::Tunnel { worker, conn } = target else { continue };
+            let Some((agent, sent)) = self.tunnels.get_mut(&target) else { continue };
+            let before = sent.replace(report.clone());
+            if agent.wants_access_reports && before.as_ref() != Some(&report) {
                 let message = ToWorker::ReportAccess(conn, report.clone().into());
                 out.push_back(Action::Send(worker, message));
+            }
+            // A UDP endpoint is always closed until its agent has asked for a port.
+            if report.has(Restriction::Blocked)
+                && !before.is_some_and(|before| before.has(Restriction::Blocked))
+                && cause.is_none()
+                && key.protocol != Protocol::Udp
+            {
+                let endpoint = key.id.clone();
+                let is_undeclared = report.has(Restriction::Undeclared);
+                out.push_back(Action::Log(LogEvent::EndpointClosed { endpoint, is_undeclared }));
             }
         }
     }

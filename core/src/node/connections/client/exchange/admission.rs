@@ -13,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::node::connections::admin_request::IncomingRequest;
 use crate::node::connections::admit::{
-    Admission, Credentials, LoginRoute, Refusal, check_path_and_method,
+    Admission, ConnectMethod, Credentials, LoginRoute, Refusal, check_path_and_method,
 };
 use crate::node::connections::check::{Check, Decision, LoginStep};
 use crate::node::connections::client::Client;
@@ -142,8 +142,11 @@ impl Exchange {
         admission.check_client_address(rule, head, client.peer.ip())?;
         login::intercept_login_path(login_route)?;
         check_path_and_method(rule, head, is_tcp)?;
+        self.request.has_trial_grant =
+            admission.has_trial_grant(head, client.peer.ip(), client.local_addr);
         // The last check refuses the request unless it has the credentials that these require.
-        self.request.is_checked = admission.is_checked_by_way(rule, self.request.connect_method)
+        self.request.is_checked = self.request.has_trial_grant
+            || admission.is_checked_by_way(rule, self.request.connect_method)
             || rule.is_some_and(|rule| rule.grants((!is_tcp).then_some(head)));
         if let Some(call) = &mut self.request.call {
             let address = client.admission.proxies().client_address(client.peer.ip(), &head.fields);
@@ -198,8 +201,9 @@ impl Exchange {
     ) -> Result<(), Interruption> {
         let admission = &client.admission;
         let known = self.cached_token.as_ref().map(|cached| cached.token());
-        let credentials = if let Some(method) = self.request.connect_method {
-            admission.tcp_credentials(rule, endpoint, head, known, method)?
+        let credentials = if self.request.connect_method.is_some() {
+            let needs_token = self.needs_tcp_token(client, rule);
+            admission.tcp_credentials(rule, endpoint, head, known, needs_token)?
         } else {
             admission.http_credentials(rule, endpoint, head, known)?
         };
@@ -240,6 +244,17 @@ impl Exchange {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the call needs a token only because it is for a TCP endpoint.
+    pub(super) fn needs_tcp_token(
+        &self,
+        client: &Client,
+        rule: Option<&EffectiveRule<'_>>,
+    ) -> bool {
+        self.request.connect_method.is_some_and(|method| method != ConnectMethod::Direct)
+            && !self.request.has_trial_grant
+            && client.config.requires_tcp_token(rule)
     }
 
     fn record_proof(&mut self, proof: Proof) {

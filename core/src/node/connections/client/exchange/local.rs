@@ -107,8 +107,7 @@ impl Exchange {
             return self.refuse(client, reason);
         }
         let rule = endpoint.and_then(|id| self.current_rule(&client.admission, id));
-        if self.request.connect_method.is_some()
-            && client.config.level_requires_tcp_token(rule.as_ref())
+        if self.request.connect_method.is_some() && client.config.requires_tcp_token(rule.as_ref())
         {
             self.set_refused_by("security-level".into());
             return self.refuse_with_message(client, reason, &TCP_TOKEN_MESSAGE);

@@ -14,7 +14,6 @@ use crate::node::connections::client::forward::{self, RequestContext};
 use crate::node::connections::connection::Action;
 use crate::node::message::PendingCall;
 use crate::node::model::access::Access;
-use crate::node::model::config::SecurityLevel;
 use crate::protocols::checked;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
@@ -50,8 +49,6 @@ impl Exchange {
             client.actions.push_back(Action::LimitReached(ResourceLimit::Memory, Some(endpoint)));
             return self.refuse_with_message(client, Reason::Overloaded, &MEMORY_MESSAGE);
         }
-        // Every level marks its checked calls, so that the nodes can switch to level 3 one by one.
-        let needs_mark = *is_checked || client.config.security_level >= SecurityLevel::Three;
         let (version, end, upgrade) = match kind {
             CallKind::Http { version, end, upgrade } => (version, end, upgrade),
             CallKind::Tcp(mut head) => {
@@ -59,9 +56,7 @@ impl Exchange {
                     head.fields
                         .push(rules::USER_HEADER.as_bytes(), access.user_digest().as_bytes());
                 }
-                if needs_mark {
-                    checked::mark(&mut head.fields, *is_checked);
-                }
+                checked::mark(&mut head.fields, *is_checked);
                 let key = RouteKey { protocol: Protocol::from_request(&head), id: endpoint };
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
             }
@@ -95,12 +90,11 @@ impl Exchange {
             let connection = forward::generate_request_id(!client.request_id_salt);
             head.fields.push(rules::CONNECTION_ID_HEADER.as_bytes(), connection.as_bytes());
         }
+        // Without this header, an agent of 0.1.6 delays the end of an early response.
         if !(end || upgrade || *grpc) {
             head.fields.push(rules::DUPLEX_HEADER.as_bytes(), b"1");
         }
-        if needs_mark {
-            checked::mark(&mut head.fields, *is_checked);
-        }
+        checked::mark(&mut head.fields, *is_checked);
         if let Some(login) = login {
             login.write_user_headers(&mut head.fields);
         }

@@ -6,9 +6,8 @@ use crate::access::endpoints::admitted::{RecheckContext, Withdrawal};
 use crate::access::endpoints::{EffectiveRule, basic_challenge};
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
-use crate::node::connections::admit::{ConnectMethod, Refusal};
+use crate::node::connections::admit::Refusal;
 use crate::node::connections::client::Client;
-use crate::node::model::config::SecurityLevel;
 use crate::node::model::login::Error;
 use crate::routing::EndpointId;
 
@@ -53,17 +52,14 @@ impl Exchange {
         client: &Client,
         rule: Option<&EffectiveRule<'_>>,
     ) -> RecheckContext<'_> {
-        let is_required_by_level =
-            self.request.connect_method.is_some_and(|method| method != ConnectMethod::Direct)
-                && client.config.level_requires_tcp_token(rule);
+        let is_required_for_tcp = self.needs_tcp_token(client, rule);
         let has_any_token =
             self.request.token.as_ref().is_some_and(|token| token.access().is_some());
         RecheckContext {
-            requires_token: is_required_by_level
-                || client.config.token_ports.contains(&Port::Proxy),
-            requires_grant: client.config.security_level >= SecurityLevel::Three
+            requires_token: is_required_for_tcp || client.config.token_ports.contains(&Port::Proxy),
+            requires_grant: !self.request.has_trial_grant
                 && !client.admission.is_checked_by_way(rule, self.request.connect_method),
-            has_token: if is_required_by_level { has_any_token } else { self.has_client_token() },
+            has_token: if is_required_for_tcp { has_any_token } else { self.has_client_token() },
             user: self.session().map(|session| &session.user),
             now: None,
         }

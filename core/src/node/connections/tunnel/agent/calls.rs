@@ -53,7 +53,7 @@ impl AgentConnection {
                 return self.actions.push_back(Action::ToCaller(call, refusal));
             }
             if let StreamEvent::Request { head, end } = &mut event
-                && !registration.admit_mark(&mut head.fields, self.admission.config.security_level)
+                && !registration.admit_mark(&mut head.fields)
             {
                 let events = refuse_unchecked_call(*end);
                 return self.actions.extend(events.map(|event| Action::ToCaller(call, event)));
