@@ -49,7 +49,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let port = upstream.local_addr()?.port();
     let server = Server { host: "127.0.0.1".into(), port, prefix: String::new() };
     let service = Service { host: "127.0.0.1".into(), port: service_port };
-    let listener = ListenerOptions::new("shop".parse()?, service);
+    let mut listener = ListenerOptions::new("shop".parse()?, service);
+    listener.public = true;
     let options = Options::new(server, Identity::default(), vec![listener]);
     let agent = AgentMachine::new(Instant::ZERO, options, random_seed(), Arc::default())?;
     let mut agent = SocketDriver::new(agent);
@@ -231,9 +232,6 @@ impl<H: Host> SocketDriver<H> {
         });
         while let Some(action) = self.host.poll() {
             self.perform(now, action, &mut messages);
-        }
-        while let Some(event) = self.host.poll_event() {
-            println!("{event:?}");
         }
         // After the last action, the host has dropped the closed connections too.
         for conn in self.accepted.extract_if(.., |conn| !self.connections.contains_key(conn)) {

@@ -280,7 +280,7 @@
 //! | [`routing`] | Endpoint IDs, custom domains, the routing table and load balancing |
 //! | [`endpoints`] | Per-endpoint access rules and HTTP Basic authentication |
 //! | [`quotas`] | Rate limits and quotas |
-//! | [`log_event`], [`event`] | Events for logs and the terminal |
+//! | [`log_event`] | Events for logs and the terminal |
 //! | [`seed`], [`time`], [`timers`] | Random numbers, monotonic time and timer queues |
 //!
 //! The source groups these modules into layers, such as `basics` and `protocols`, which are not
@@ -341,7 +341,7 @@ pub use access::{endpoints, quotas};
 pub use basics::throttle;
 pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, unix_time};
 pub use cluster::gossip;
-pub use interface::{event, host, log_event};
+pub use interface::{host, log_event};
 pub use protocols::{head, http1, http2, rpc, tunnel, ws};
 
 pub use limits::Limits;

@@ -32,6 +32,7 @@ pub struct Server(pub(crate) Node);
 pub struct ServerBuilder {
     file: Option<String>,
     pub(crate) settings: Vec<(String, String)>,
+    pub(crate) is_in_local_cluster: bool,
 }
 
 impl Server {
@@ -98,7 +99,8 @@ impl ServerBuilder {
     /// one, and is ready for requests.
     pub async fn start(self) -> Result<Server, Error> {
         runtime::prepare();
-        let node = Node::start::<Platform>(self.file, self.settings).await?;
+        let node =
+            Node::start::<Platform>(self.file, self.settings, self.is_in_local_cluster).await?;
         node.ready().await?;
         Ok(Server(node))
     }

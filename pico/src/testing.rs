@@ -54,6 +54,7 @@ impl Cluster {
             .set("workers", 1)
             .set("drain-delay", "500ms");
         config.settings.splice(..0, defaults.settings);
+        config.is_in_local_cluster = true;
         let mut cluster = Self { front, nodes: (0..nodes).map(|_| None).collect(), config, is_tls };
         for node in 0..nodes {
             cluster.restart(node).await?;

@@ -25,9 +25,7 @@ pub mod config {
 /// Logging to standard error. All output is escaped, so events may contain untrusted text.
 pub mod log {
     #[doc(inline)]
-    pub use pico_io::log::{
-        Format, Level, Levels, Logs, Part, agent_event, events, node_event, start,
-    };
+    pub use pico_io::log::{Format, Level, Levels, Logs, Part, events, start};
 }
 
 /// The interface that an async runtime implements: sockets, timers, DNS lookups, signals and

@@ -17,7 +17,6 @@ use crate::basics::seed::Rng;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::TimerQueue;
 use crate::basics::unix_time::UnixTime;
-use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Transport};
 use crate::interface::limit_hits::LimitHits;
 use crate::interface::log_event::LogEvent;
@@ -35,7 +34,6 @@ pub(super) struct Io {
     pub(super) rng: Rng,
     pub(super) dns_cache: DnsCache,
     pub(super) timers: TimerQueue<Timer>,
-    pub(super) events: Events,
     limit_hits: LimitHits,
     /// The inspector's loopback port, if there is an inspector.
     pub(super) inspector_port: Option<u16>,
@@ -174,7 +172,6 @@ impl Io {
             ledger: Ledger::new(now, memory),
             rng,
             timers: TimerQueue::new(),
-            events: Events::default(),
             limit_hits: LimitHits::default(),
             inspector_port: None,
             unix_time: None,
@@ -207,7 +204,9 @@ impl Io {
 
     /// Names a limit that has refused or dropped something in the log.
     pub(super) fn report_limit(&mut self, limit: ResourceLimit, endpoint: Option<&EndpointId>) {
-        self.limit_hits.report(self.clock.now(), limit, endpoint, &mut self.events);
+        if let Some(event) = self.limit_hits.report(self.clock.now(), limit, endpoint) {
+            self.log(event);
+        }
     }
 
     pub(super) fn push_action(&mut self, action: Action<Message>) {

@@ -10,10 +10,8 @@ use crate::access::endpoints::{Authentication, Rule, Users};
 use crate::access::private_link::PrivateLink;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::prelude::*;
-use crate::interface::event::Event;
-use crate::interface::event::ServiceRole;
 use crate::interface::host::Fault;
-use crate::interface::log_event::LogEvent;
+use crate::interface::log_event::{LogEvent, ServiceRole};
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::Defect;
 use crate::protocols::protection::Declaration;
@@ -149,7 +147,9 @@ impl Listeners {
             return false;
         };
         let new = Listener::new(backend, options.clone());
-        let is_compatible = old.can_update_to(&new) && old.declaration == new.declaration;
+        // A node learns a declaration from the handshake, but needs it only for HTTP.
+        let keeps_declaration = new.tcp.is_some() || old.declaration == new.declaration;
+        let is_compatible = old.can_update_to(&new) && keeps_declaration;
         if is_compatible {
             let public_url = old.public_url.take();
             let routes = core::mem::take(&mut old.routes);
@@ -291,7 +291,7 @@ impl Listeners {
         let backend = self.backend_mut(key);
         if core::mem::take(&mut backend.unreachable) {
             let endpoint = backend.endpoint.clone();
-            io.events.push(Event::ServiceReachable { endpoint, service: backend.name.clone() });
+            io.log(LogEvent::ServiceReachable { endpoint, service: backend.name.clone() });
         }
     }
 

@@ -440,7 +440,7 @@ impl AgentMachine {
         LookupOutcome { name, waiters, result, removed_addresses, new_outage }: LookupOutcome,
     ) {
         if let Some((host, fault)) = new_outage {
-            self.io.events.push(crate::interface::event::Event::LookupFailed { host, fault });
+            self.io.log(LogEvent::LookupFailed { host, fault });
         }
         for conn in self.io.mark_outdated(&removed_addresses) {
             if self.services.connection(conn).is_some_and(|state| !state.is_dialing()) {
@@ -649,9 +649,5 @@ impl Host for AgentMachine {
             return Some(Message::LimitReached(limit, endpoint));
         }
         (notice == Notice::NetworkChanged).then_some(Message::NetworkChanged)
-    }
-
-    fn poll_event(&mut self) -> Option<crate::interface::event::Event> {
-        self.io.events.poll()
     }
 }

@@ -82,13 +82,6 @@ pub struct Options {
     pub machine: Option<u64>,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
-    /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
-    /// reports every status as `DisconnectReason::Status`.
-    #[doc(hidden)]
-    pub report_gateways: bool,
-    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
-    #[doc(hidden)]
-    pub log_refused_keys: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
     /// The ID under which the agent reports its status to the process's admin port, if there is
@@ -128,8 +121,6 @@ impl Options {
             log_requests: false,
             log_queries: false,
             diagnose_services: false,
-            report_gateways: false,
-            log_refused_keys: false,
             report_access: false,
             serves_while_stopping: false,
             prefer_protected_agents: false,

@@ -9,7 +9,7 @@ use crate::access::endpoints::prefix::{PathPrefix, Traversal};
 use crate::access::endpoints::{normalize_path, path_of};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::event::ServiceRole;
+use crate::interface::log_event::ServiceRole;
 use crate::protocols::head::RequestHead;
 use crate::routing::EndpointId;
 use core::cmp::Reverse;

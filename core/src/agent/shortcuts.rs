@@ -13,8 +13,7 @@ use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::event::{self, Event, ShortcutKind};
-use crate::interface::log_event::{DisconnectReason, HANDSHAKE_TIMEOUT, TLS_TIMEOUT};
+use crate::interface::log_event::{self, DisconnectReason, LogEvent, ShortcutKind};
 use crate::protocols::head::Fields;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
@@ -38,7 +37,7 @@ struct Shortcut {
     dial_attempts: usize,
     stage: Stage,
     /// How the shortcut was reported as open, until it is reported as closed.
-    reported_open: Option<event::Shortcut>,
+    reported_open: Option<log_event::Shortcut>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -287,14 +286,14 @@ impl Shortcut {
             let endpoint = tunnels.endpoint(at);
             let node = tunnels.uplinks.node_name(conn);
             let shortcut =
-                self.reported_open.insert(event::Shortcut { endpoint, node, kind }).clone();
-            io.events.push(Event::ShortcutOpened { shortcut });
+                self.reported_open.insert(log_event::Shortcut { endpoint, node, kind }).clone();
+            io.log(LogEvent::ShortcutOpened { shortcut, is_agent: true });
         }
     }
 
     fn report_closed(&mut self, io: &mut Io, reason: Reason) {
         if let Some(shortcut) = self.reported_open.take() {
-            io.events.push(Event::ShortcutClosed { shortcut, reason });
+            io.log(LogEvent::ShortcutClosed { shortcut, reason, is_agent: true });
         }
     }
 
@@ -315,8 +314,12 @@ impl Shortcut {
         );
         tunnels.suspend_if_proxy_auth_failed(io, why);
         // Retry if the attempt could not connect, because the next one uses another address.
-        let unreached = matches!(why, DisconnectReason::Fault(_) | TLS_TIMEOUT | HANDSHAKE_TIMEOUT)
-            && !tunnels.uses_proxy();
+        let unreached = matches!(
+            why,
+            DisconnectReason::Fault(_)
+                | DisconnectReason::TlsTimeout
+                | DisconnectReason::HandshakeTimeout
+        ) && !tunnels.uses_proxy();
         let delay =
             if matches!(self.stage, Stage::Draining(_)) { Duration::ZERO } else { MIN_LIFETIME };
         let retries = unreached && matches!(self.stage, Stage::Connecting(_));

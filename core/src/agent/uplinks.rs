@@ -20,7 +20,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault, Transport};
-use crate::interface::log_event::{DisconnectReason, HANDSHAKE_TIMEOUT, TLS_TIMEOUT};
+use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::AccessReport;
 use crate::protocols::resume::handshake::{DurationHeaderName, Secret};
@@ -51,8 +51,6 @@ pub(super) struct Uplinks {
     paused: bool,
     /// Whether the agent's configuration file has a change that is invalid.
     has_rejected_config: bool,
-    /// Whether the timeout of an attempt is reported with its stage.
-    names_stages: bool,
     /// The listeners whose service has a health check and is not healthy.
     unhealthy_listeners: BTreeSet<ListenerKey>,
     seed: Seed,
@@ -142,7 +140,6 @@ impl Uplinks {
             token_generation: 0,
             paused: false,
             has_rejected_config: false,
-            names_stages: options.report_gateways,
             unhealthy_listeners: BTreeSet::new(),
             seed,
             started: now,
@@ -462,14 +459,13 @@ impl Uplinks {
         let uplink = self.get(conn)?;
         let stage = match &uplink.stage {
             Stage::Open(_) => return Some(UplinkEvent::Timeout),
-            Stage::Opening(DialProgress::Upgrading(_)) => Some(HANDSHAKE_TIMEOUT),
+            Stage::Opening(DialProgress::Upgrading(_)) => Some(DisconnectReason::HandshakeTimeout),
             Stage::Opening(DialProgress::Connecting(_)) => {
-                uplink.is_negotiating.then_some(TLS_TIMEOUT)
+                uplink.is_negotiating.then_some(DisconnectReason::TlsTimeout)
             }
             Stage::Closed => None,
         };
-        let why =
-            stage.filter(|_| self.names_stages).unwrap_or(DisconnectReason::Fault(Fault::TimedOut));
+        let why = stage.unwrap_or(DisconnectReason::Fault(Fault::TimedOut));
         self.abort_attempt(io, conn, why)
     }
 

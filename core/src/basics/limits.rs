@@ -44,7 +44,7 @@ pub struct Limits {
     pub connections: usize,
     /// Maximum number of concurrent gossip sync requests from other nodes per worker. Each can use
     /// up to 1 MiB.
-    pub consults: usize,
+    pub sync_requests: usize,
     /// Maximum number of idle connections that an agent keeps open to one service.
     pub pool_idle: usize,
     /// Maximum number of concurrent registration attempts per agent worker, each counted from
@@ -137,7 +137,7 @@ impl Default for Limits {
             replay_bytes: 64 * 1024,
             linger_bytes: 256 * 1024,
             connections: 65_536,
-            consults: 64,
+            sync_requests: 64,
             pool_idle: 1024,
             dials: 256,
             head_timeout: Duration::from_secs(10),

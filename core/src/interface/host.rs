@@ -18,7 +18,7 @@
 //!    [`Input::Lost`].
 //! 5. Call [`poll`](Machine::poll) and perform each [`Action`], until there is none. Then
 //!    [release](crate::id::ConnIds::release) the IDs of accepted connections that have closed, and
-//!    call [`Host::poll_event`] and [`Host::poll_port_change`].
+//!    call [`Host::poll_port_change`].
 //! 6. Write each [outbox](Host::outbox), and report the count as [`Input::Sent`] before you call
 //!    the host in any other way.
 //! 7. If any step has made progress, start again. Otherwise wait for a socket, a message or the
@@ -165,15 +165,6 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// Removes and returns the next public port to open or close. If the node has public ports, call
     /// this method after each turn of the event loop until it returns `None`.
     fn poll_port_change(&mut self) -> Option<PortChange> {
-        None
-    }
-
-    /// Removes and returns the oldest [event](crate::event::Event) that the host has reported.
-    ///
-    /// Call this method after each turn of the event loop until it returns `None`. Polling events
-    /// is optional and does not affect the host's behavior. A host that is never polled keeps only
-    /// its latest few events.
-    fn poll_event(&mut self) -> Option<crate::interface::event::Event> {
         None
     }
 

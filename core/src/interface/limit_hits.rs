@@ -1,6 +1,6 @@
 //! Remembers which limits a host has reached recently, for its log and the list of problems.
 
-use super::event::{Event, Events};
+use super::log_event::LogEvent;
 use super::resource_limit::ResourceLimit;
 use crate::basics::prelude::*;
 use crate::basics::throttle::Throttle;
@@ -21,20 +21,18 @@ struct Hits {
 }
 
 impl LimitHits {
-    /// Records a hit, and emits an event for the log unless the limit was logged recently.
+    /// Records a hit, and returns an event for the log unless the limit was logged recently.
     #[cold]
     pub(crate) fn report(
         &mut self,
         now: Instant,
         limit: ResourceLimit,
         endpoint: Option<&EndpointId>,
-        events: &mut Events,
-    ) {
+    ) -> Option<LogEvent> {
         self.record(now, limit, endpoint);
         let throttle = &mut self.by_limit.entry(limit).or_default().log_throttle;
-        if let Some(suppressed) = throttle.admit(now, LOG_INTERVAL) {
-            events.push(Event::LimitReached { limit, endpoint: endpoint.cloned(), suppressed });
-        }
+        let suppressed = throttle.admit(now, LOG_INTERVAL)?;
+        Some(LogEvent::LimitReached { limit, endpoint: endpoint.cloned(), suppressed })
     }
 
     /// Records a hit of a limit that has a log event of its own.
@@ -89,15 +87,15 @@ mod tests {
     #[test]
     fn flood_is_logged_once_per_interval_and_keeps_the_latest_endpoints() {
         let mut hits = LimitHits::default();
-        let mut events = Events::default();
+        let mut events = Vec::new();
         let mut now = Instant::ZERO;
         for number in 0..=100 {
             now = Instant::ZERO + LOG_INTERVAL * number / 100;
             let endpoint = format!("e{number}").parse().unwrap();
-            hits.report(now, ResourceLimit::UdpReplies, Some(&endpoint), &mut events);
+            events.extend(hits.report(now, ResourceLimit::UdpReplies, Some(&endpoint)));
         }
-        let suppressed = core::iter::from_fn(|| events.poll()).map(|event| {
-            let Event::LimitReached { suppressed, .. } = event else { panic!("{event:?}") };
+        let suppressed = events.into_iter().map(|event| {
+            let LogEvent::LimitReached { suppressed, .. } = event else { panic!("{event:?}") };
             suppressed
         });
         assert!(suppressed.eq([0, 99]));

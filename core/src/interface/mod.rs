@@ -1,6 +1,5 @@
 //! The interface between state machines and their drivers: inputs, actions and events for logs.
 
-pub mod event;
 pub mod host;
 pub(crate) mod limit_hits;
 pub mod log_event;

@@ -17,7 +17,7 @@ pub struct Peer {
     /// The node's gossip address, to which links are dialed.
     pub addr: SocketAddr,
     /// The node's health.
-    pub standing: PeerHealth,
+    pub health: PeerHealth,
 }
 
 /// The health of another node as seen by this one, which determines whether calls are routed there.

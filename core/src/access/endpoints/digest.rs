@@ -30,19 +30,24 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
             singles.insert(one);
         }
     }
+    // The order of rules matters only if they can match the same endpoint.
+    let may_overlap = all.file().any(|rule| match rule.inheritance {
+        Inheritance::Stated => true,
+        Inheritance::Implied => false,
+        Inheritance::Off | Inheritance::Unstated => !rule.endpoint.is_single(),
+    });
     for (rules_above, rule) in &all.inheriting.all {
         let one = rule_digest(rule, &mut lists);
-        if rule.inheritance == Inheritance::Implied {
+        if rule.inheritance == Inheritance::Implied || !may_overlap {
             singles.insert(one);
         } else {
             patterns.push(format!("{one} {rules_above}"));
         }
     }
-    // A rule that states `inherit` has another effect above a rule for one endpoint than below it.
-    if all
-        .file()
-        .any(|rule| matches!(rule.inheritance, Inheritance::Stated | Inheritance::Unstated))
-    {
+    // A rule that inherits has another effect above a rule for one endpoint than below it.
+    let inherits =
+        |rule: &Rule| matches!(rule.inheritance, Inheritance::Stated | Inheritance::Unstated);
+    if may_overlap && all.file().any(inherits) {
         patterns.extend(
             all.file().map(|rule| format!("{} {}", rule.endpoint.as_str(), rule.states_token)),
         );

@@ -13,7 +13,7 @@ use crate::agent::listeners::Listener;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
-use crate::interface::log_event::describe_refusal;
+use crate::interface::log_event::Refuser;
 use crate::protocols::head::{
     Fields, RequestHead, ResponseHead, parse_forwarded_ip, to_string_lossy,
 };
@@ -40,7 +40,7 @@ pub(super) enum Denial {
 impl Denial {
     /// Names the key of the listener's rule that has refused a request, for the log.
     #[cold]
-    pub(super) fn describe(&self, listener: &Listener, head: &RequestHead) -> Option<String> {
+    pub(super) fn describe(&self, listener: &Listener, head: &RequestHead) -> Option<Refuser> {
         let rule = listener.access_rule.as_deref()?;
         let key = match self {
             Self::Rule((Reason::Forbidden, _)) => {
@@ -55,7 +55,7 @@ impl Denial {
             }
             Self::Rule(_) | Self::Reply(_, None) => return None,
         };
-        Some(describe_refusal("access", key))
+        Some(Refuser::with_key("access", key))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
-use crate::interface::log_event::describe_refusal;
+use crate::interface::log_event::Refuser;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::checked;
 use crate::protocols::head::{RequestHead, to_string_lossy};
@@ -219,7 +219,7 @@ impl CallContext<'_> {
         let refused =
             if is_wrong { basic_challenge(listener.endpoint.as_str()) } else { (reason, None) };
         if let Some(record) = &mut self.calls.get_mut(id)?.log_record {
-            record.refused_by = Some(describe_refusal("access", "users"));
+            record.refused_by = Some(Refuser::with_key("access", "users"));
         }
         self.deny(id, refused);
         None
@@ -263,7 +263,7 @@ impl CallContext<'_> {
         if let Some(record) = &mut call.log_record {
             record.status = head.status.as_u16();
             record.bytes_out = if end { 0 } else { to_u64(bytes.len()) };
-            record.refused_by = record.refused_by.take().or(reason.map(|_| "access".into()));
+            record.refused_by = record.refused_by.take().or(reason.map(|_| Refuser::new("access")));
         }
         let request_complete = call.request.is_complete();
         self.calls.with_capture(id, |recorder, tap| {
@@ -287,7 +287,7 @@ impl CallContext<'_> {
     /// Resets a denied TCP call, which cannot have an error response.
     fn deny_tcp(&mut self, id: CallId) {
         if let Some(record) = self.calls.get_mut(id).and_then(|call| call.log_record.as_mut()) {
-            record.refused_by.get_or_insert_with(|| "access".into());
+            record.refused_by.get_or_insert_with(|| Refuser::new("access"));
         }
         self.reset(id, Reason::Forbidden, false);
     }

@@ -128,7 +128,7 @@ impl<'a> CallContext<'a> {
         let Some(mut record) = record else { return };
         record.endpoint = self.listeners.get(listener).endpoint.as_str().into();
         record.reason = record.reason.or(reason);
-        let request = record.into_log_event(self.io.now(), self.calls.log_refused_keys);
+        let request = record.into_log_event(self.io.now());
         self.io.log(LogEvent::Request(request));
     }
 

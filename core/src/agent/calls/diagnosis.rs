@@ -8,8 +8,8 @@ use crate::agent::io::Io;
 use crate::agent::options::ForwardedHost;
 use crate::basics::fault::{Fault, TlsError};
 use crate::basics::prelude::*;
-use crate::interface::event::{Event, Mismatch, ServiceRole};
 use crate::interface::host::Transport;
+use crate::interface::log_event::{LogEvent, Mismatch, ServiceRole};
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::{Cause, Defect};
 use memchr::memmem;
@@ -185,7 +185,7 @@ fn report_mismatch(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
         let endpoint = backend.endpoint.clone();
         let service = backend.name.clone();
         let role = backend.diagnostics.role;
-        io.events.push(Event::ServiceMismatch { endpoint, service, mismatch, role });
+        io.log(LogEvent::ServiceMismatch { endpoint, service, mismatch, role });
     }
 }
 

@@ -79,7 +79,6 @@ pub(super) struct Calls {
     outcomes: Outcomes,
     log_requests: bool,
     log_queries: bool,
-    log_refused_keys: bool,
     diagnose_services: bool,
 }
 
@@ -138,7 +137,6 @@ impl Calls {
             outcomes: Outcomes::default(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
-            log_refused_keys: options.log_refused_keys,
             diagnose_services: options.diagnose_services,
         }
     }

@@ -23,8 +23,8 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::{Action, Fault, Transport};
+use crate::interface::log_event::{HealthFailure, LogEvent};
 use crate::protocols::head::{Fields, RequestHead};
 use banner::BannerReader;
 use http::Method;
@@ -173,7 +173,7 @@ impl HealthChecker {
                 let listener = cx.listeners.get(key);
                 let endpoint = listener.endpoint.clone();
                 let service = listener.backend.name.clone();
-                cx.io.events.push(Event::HealthCheckStopped { endpoint, service });
+                cx.io.log(LogEvent::HealthCheckStopped { endpoint, service });
                 self.remove(cx, key);
             }
             // Limit the sockets in use if an agent has very many listeners.
@@ -403,11 +403,11 @@ impl HealthChecker {
             let listener = cx.listeners.get(key);
             let endpoint = listener.endpoint.clone();
             let service = listener.backend.name.clone();
-            cx.io.events.push(match result {
+            cx.io.log(match result {
                 Ok(()) => {
-                    Event::ServiceHealthy { endpoint, service, first: before == State::Unknown }
+                    LogEvent::ServiceHealthy { endpoint, service, first: before == State::Unknown }
                 }
-                Err(failure) => Event::ServiceUnhealthy { endpoint, service, failure },
+                Err(failure) => LogEvent::ServiceUnhealthy { endpoint, service, failure },
             });
             cx.uplinks.set_healthy(cx.io, key, result.is_ok());
         }

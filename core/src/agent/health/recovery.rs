@@ -6,8 +6,8 @@
 use super::options::{HealthCheck, HealthProbe};
 use super::{Context, HealthChecker, Phase, State};
 use crate::agent::listeners::ListenerKey;
-use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::Fault;
+use crate::interface::log_event::{HealthFailure, LogEvent};
 
 impl HealthChecker {
     /// Treats a listener's service as unhealthy until it accepts a connection. A configured check
@@ -35,7 +35,7 @@ impl HealthChecker {
         let endpoint = listener.endpoint.clone();
         let service = listener.backend.name.clone();
         let failure = HealthFailure::Connection(fault);
-        cx.io.events.push(Event::ServiceUnhealthy { endpoint, service, failure });
+        cx.io.log(LogEvent::ServiceUnhealthy { endpoint, service, failure });
     }
 
     /// Removes a temporary check that has passed. Returns `true` if there was one.

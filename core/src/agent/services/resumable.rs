@@ -6,7 +6,7 @@ use crate::agent::listeners::ListenerKey;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_u64;
-use crate::interface::event::{ConnectionChange, Event};
+use crate::interface::log_event::{ConnectionChange, LogEvent};
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::{self, Action, CloseReason, Machine, ResumeReason, Role};
 use crate::protocols::rpc::StreamEvent;
@@ -205,6 +205,6 @@ impl Session {
 
     fn report_change(&self, cx: &mut CallContext<'_>, change: ConnectionChange) {
         let endpoint = cx.listeners.get(self.listener).endpoint.clone();
-        cx.io.events.push(Event::ConnectionChanged { endpoint, client: self.client, change });
+        cx.io.log(LogEvent::ConnectionChanged { endpoint, client: self.client, change });
     }
 }

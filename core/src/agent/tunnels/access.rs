@@ -7,7 +7,7 @@ use crate::agent::listeners::{Listener, ListenerKey};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::event::ListenerAccess;
+use crate::interface::log_event::ListenerAccess;
 use crate::protocols::protection::{
     AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
 };

@@ -10,7 +10,7 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Fault;
-use crate::interface::log_event::{DisconnectReason, LOOKUP_TIMEOUT, LogEvent};
+use crate::interface::log_event::{DisconnectReason, LogEvent};
 
 /// Why connecting to one server address failed, and the retry delay that the server requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -151,8 +151,9 @@ impl Tunnels {
             }
             Err(fault) => {
                 self.registration_mut(at).last_dialed_address = None;
-                let is_silent = fault == Fault::TimedOut && self.report_gateway_errors;
-                let failure = if is_silent { LOOKUP_TIMEOUT.into() } else { fault.into() };
+                let is_silent = fault == Fault::TimedOut;
+                let failure =
+                    if is_silent { DisconnectReason::LookupTimeout.into() } else { fault.into() };
                 self.on_failure(io, at, failure);
             }
         }

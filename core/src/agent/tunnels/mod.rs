@@ -26,7 +26,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::AgentReport;
-use crate::interface::event::Event;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
@@ -70,7 +69,6 @@ pub(super) struct Tunnels {
     can_refresh_token: bool,
     report_access: bool,
     serves_while_stopping: bool,
-    report_gateway_errors: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
     has_displaced_listener: bool,
@@ -106,7 +104,6 @@ impl Tunnels {
             can_refresh_token: options.can_refresh_token,
             report_access: options.report_access,
             serves_while_stopping: options.serves_while_stopping,
-            report_gateway_errors: options.report_gateways,
             prefer_protected_agents: options.prefer_protected_agents,
             machine: options.machine,
             has_displaced_listener: false,
@@ -235,7 +232,7 @@ impl Tunnels {
         if !group.access.superseded {
             let endpoint = group.endpoint.clone();
             let (_, service) = group.endpoint_and_service_names();
-            io.events.push(Event::LinkExpired { endpoint, service });
+            io.log(LogEvent::LinkExpired { endpoint, service });
         }
     }
 
@@ -385,7 +382,7 @@ impl Tunnels {
         if let Some(access) = group.access.poll_access_change(&online, is_alone) {
             let endpoint = group.endpoint.clone();
             let (_, service) = group.endpoint_and_service_names();
-            io.events.push(Event::AccessChanged { endpoint, service, access });
+            io.log(LogEvent::AccessChanged { endpoint, service, access });
         }
         if !online.is_empty()
             && let Some((url, link)) =
@@ -393,7 +390,7 @@ impl Tunnels {
         {
             let endpoint = group.endpoint.clone();
             let (_, service) = group.endpoint_and_service_names();
-            io.events.push(Event::LinkChanged { endpoint, service, url, link });
+            io.log(LogEvent::LinkChanged { endpoint, service, url, link });
         }
     }
 
@@ -506,7 +503,7 @@ impl Tunnels {
         if by_token || !lasts {
             let failure = Failure {
                 retry_after: refusal.retry_after,
-                gateway_error: refusal.gateway_fault().filter(|_| self.report_gateway_errors),
+                gateway_error: refusal.gateway_fault(),
                 ..DisconnectReason::Status(status).into()
             };
             return self.on_dial_failed(io, at, conn, failure);

@@ -12,7 +12,6 @@ use crate::agent::uplinks::Uplink;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::event::Event;
 use crate::interface::host::Fault;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use http::StatusCode;
@@ -128,7 +127,7 @@ impl Tunnels {
             let why = DisconnectReason::Fault(Fault::TimedOut);
             io.log(LogEvent::TunnelDown { endpoint, service, node, server, why, retry });
         } else {
-            io.events.push(Event::TunnelStalled { endpoint: self.endpoint(at), node });
+            io.log(LogEvent::TunnelStalled { endpoint: self.endpoint(at), node });
         }
     }
 

@@ -15,7 +15,7 @@ impl Machine {
     pub(super) fn start_anti_entropy(&mut self) {
         self.full_scans = 0;
         let Some(instance) = self.members.sample(&mut self.rng, 1, |_| true).pop() else { return };
-        self.set_timer_after(TimerKey::AntiEntropy, self.settings.pace.compare);
+        self.set_timer_after(TimerKey::AntiEntropy, self.settings.timing.compare);
         let Some(known) = self.members.get(instance) else { return };
         let addr = known.member.addr;
         if known.is_tcp_only() {
@@ -23,7 +23,7 @@ impl Machine {
             return;
         }
         let hash = self.digest();
-        self.send_messages(instance, addr, &[Message::Root(hash)]);
+        self.send_messages(instance, addr, &[Message::Digest(hash)]);
     }
 
     /// Returns the anti-entropy digest: a hash of every live node's incarnation number and the last
@@ -159,7 +159,7 @@ impl Machine {
             return self.compare_heads(head, self.local_log.log().head(), reply);
         }
         let Some(known) = self.members.get(head.boot) else {
-            self.append(reply, &Message::Who(head.boot));
+            self.append(reply, &Message::MemberRequest(head.boot));
             return true;
         };
         let state = known.member.state;
@@ -175,13 +175,13 @@ impl Machine {
             }
             State::Left => {
                 let update = StateUpdate { boot: head.boot, incarnation, state, by: head.boot };
-                self.append(reply, &Message::Standing(update));
+                self.append(reply, &Message::StateUpdate(update));
                 return true;
             }
             State::Alive | State::Leaving | State::Suspect => {}
         }
         if head.incarnation > incarnation {
-            self.append(reply, &Message::Who(head.boot));
+            self.append(reply, &Message::MemberRequest(head.boot));
         } else if head.incarnation < incarnation {
             let member = known.member.clone();
             self.append(reply, &Message::Member(member));

@@ -191,38 +191,38 @@ impl Machine {
         // a restart. Accept only messages that are safe to replay: a `Ping`, or a claim about this
         // node's state, which this node can refute.
         let harmless = matches!(message, Message::Ping { .. })
-            || matches!(&message, Message::Standing(claim) if claim.boot == self.local_member.boot);
+            || matches!(&message, Message::StateUpdate(claim) if claim.boot == self.local_member.boot);
         if !from.is_for_this_instance && !harmless {
             return;
         }
         match message {
             // Digests, log positions and requests for log entries can trigger large responses.
             // Ignore them in datagrams from unknown senders, to prevent amplification attacks.
-            Message::Root(_) | Message::Heads { .. } | Message::Want { .. }
+            Message::Digest(_) | Message::Heads { .. } | Message::OpsRequest { .. }
                 if from.addr.is_some() && self.members.get(from.instance).is_none() => {}
             Message::Ping { seq, target } => self.handle_ping(from, seq, target, reply),
             Message::Ack { seq } => self.handle_ack(from, seq),
-            Message::Relay { seq, target, addr } => self.handle_ping_req(from, seq, target, addr),
+            Message::PingReq { seq, target, addr } => self.handle_ping_req(from, seq, target, addr),
             Message::Nack { seq } => self.handle_nack(from, seq),
             Message::Member(member) if member.generation > self.max_generation() => {
                 self.counters.malformed += 1;
             }
             Message::Member(member) if member.is_outdated() => self.refuse_outdated(member),
             Message::Member(member) => self.handle_member(from, &member, reply),
-            Message::Standing(update) => self.handle_state_update(from, update, reply),
-            Message::Who(instance) => self.handle_member_request(instance, reply),
-            Message::Root(hash) => self.handle_digest(from, hash, reply),
+            Message::StateUpdate(update) => self.handle_state_update(from, update, reply),
+            Message::MemberRequest(instance) => self.handle_member_request(instance, reply),
+            Message::Digest(hash) => self.handle_digest(from, hash, reply),
             Message::Heads { scope, heads } => self.handle_heads(from, scope, &heads, reply),
             Message::Ops { boot: instance, first, ops } => {
                 self.handle_ops(from, instance, first, ops, reply);
             }
-            Message::Want { boot: instance, after } => {
+            Message::OpsRequest { boot: instance, after } => {
                 self.handle_ops_request(instance, after, reply);
             }
             Message::Behind { boot: instance, head } => {
                 self.fetch_snapshot(from.instance, instance, head);
             }
-            Message::PageWant { boot: instance, after } => {
+            Message::PageRequest { boot: instance, after } => {
                 self.handle_page_request(instance, after.as_ref(), reply);
             }
             // `Page` and `Joining` are valid only in a sync response, whose handler processes them
@@ -260,7 +260,7 @@ impl Machine {
             self.append(reply, &Message::Ack { seq });
         }
         if !known {
-            self.append(reply, &Message::Who(from.instance));
+            self.append(reply, &Message::MemberRequest(from.instance));
         }
     }
 
@@ -292,7 +292,7 @@ impl Machine {
         let max_bytes = match addr {
             Some(_) if sealed => DATAGRAM_MAX - seal::OVERHEAD,
             Some(_) => DATAGRAM_MAX,
-            None => super::CONSULT_MAX,
+            None => super::SYNC_BYTES_MAX,
         };
         let recipient = to;
         let start = bytes.len();
@@ -380,7 +380,7 @@ impl Machine {
                 by,
             };
             let before = packet.bytes.len();
-            Message::Standing(claim).put(&mut packet.bytes);
+            Message::StateUpdate(claim).put(&mut packet.bytes);
             if packet.bytes.len() > packet.max_bytes {
                 packet.bytes.truncate(before);
             }

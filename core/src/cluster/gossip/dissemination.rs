@@ -82,7 +82,7 @@ impl Machine {
             self.dissemination.unpushed_logs.entry(instance).or_insert(before);
             self.set_timer_at(
                 TimerKey::PushOps,
-                self.dissemination.last_push_at + self.settings.pace.push,
+                self.dissemination.last_push_at + self.settings.timing.push,
             );
         }
     }
@@ -90,7 +90,7 @@ impl Machine {
     /// Schedules a gossip round after a random delay, unless one is already scheduled.
     pub(super) fn schedule_round(&mut self) {
         if self.dissemination.next_round.is_none() {
-            let at = self.now() + self.jitter(self.settings.pace.round);
+            let at = self.now() + self.jitter(self.settings.timing.round);
             self.set_round_timer(at);
         }
     }
@@ -98,8 +98,8 @@ impl Machine {
     /// Moves the next gossip round earlier, so that a membership change does not wait for most of
     /// an interval at every hop. The minimum interval between rounds still applies.
     pub(super) fn expedite_round(&mut self) {
-        let due = self.dissemination.last_round + self.settings.pace.round;
-        let at = due.max(self.now() + self.jitter(self.settings.pace.push));
+        let due = self.dissemination.last_round + self.settings.timing.round;
+        let at = due.max(self.now() + self.jitter(self.settings.timing.push));
         if self.dissemination.next_round.is_none_or(|round| at < round) {
             self.set_round_timer(at);
         }
@@ -133,7 +133,7 @@ impl Machine {
         // Queued membership updates justify another round only if some node can receive them.
         let news = !targets.is_empty() && !self.rumors.is_empty();
         if more || news || !self.dissemination.announcements.is_empty() {
-            self.set_round_timer(self.now() + self.settings.pace.round);
+            self.set_round_timer(self.now() + self.settings.timing.round);
         }
     }
 
@@ -173,7 +173,7 @@ impl Machine {
             return;
         }
         let millis = usize::try_from(since.as_millis()).unwrap_or(0);
-        let budget = self.settings.pace.push_bytes.saturating_mul(millis) / 1_000 / targets.len();
+        let budget = self.settings.timing.push_bytes.saturating_mul(millis) / 1_000 / targets.len();
         let mut left = budget.max(crate::interface::host::DATAGRAM_MAX);
         let mut messages = Vec::new();
         for (instance, after) in unpushed {

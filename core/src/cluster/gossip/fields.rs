@@ -47,7 +47,7 @@ pub(super) trait PutFields: BufMut + Sized {
             .put_varint(member.incarnation);
         self.put_byte(member.state.byte()).put_address(&member.addr);
         self.put_byte(member.versions.0).put_byte(member.versions.1).put_text(member.id.as_str());
-        member.notes.iter().fold(self, |out, (key, value)| out.put_byte(*key).put_text(value))
+        member.metadata.iter().fold(self, |out, (key, value)| out.put_byte(*key).put_text(value))
     }
 
     fn put_ops(&mut self, ops: &[Op]) -> &mut Self {
@@ -103,15 +103,15 @@ pub(super) fn read_member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
         addr: read_address(from)?,
         versions: (from.read_u8()?, from.read_u8()?),
         id: NodeId::parse(from.read_length_prefixed()?)?,
-        notes: Vec::new(),
+        metadata: Vec::new(),
     };
     while !from.is_empty() {
         let key = from.read_u8()?;
         let value = core::str::from_utf8(from.read_length_prefixed()?).map_err(|_| Malformed)?;
-        if member.notes.len() == METADATA_MAX || value.len() > METADATA_BYTES_MAX {
+        if member.metadata.len() == METADATA_MAX || value.len() > METADATA_BYTES_MAX {
             return Err(Malformed);
         }
-        member.notes.push((key, Arc::from(String::from(value))));
+        member.metadata.push((key, Arc::from(String::from(value))));
     }
     Ok(member)
 }

@@ -80,12 +80,12 @@ impl Machine {
     /// Periodically pings a seed address and a node that is recorded as dead, so that a partitioned
     /// cluster merges again.
     pub(super) fn ping_seeds_and_dead(&mut self) {
-        self.members.reap(self.clock.now(), self.settings.pace.gone);
+        self.members.reap(self.clock.now(), self.settings.timing.gone);
         let alone = self.members.live.is_empty();
         // Retry soon while this node is not ready. The seed list may still be empty then, because
         // the DNS lookups have not finished.
         let soon = !self.is_ready() || alone && !self.join.seeds.is_empty();
-        let span = self.settings.pace.contact;
+        let span = self.settings.timing.contact;
         // Add jitter, so that nodes that start together do not retry in lockstep.
         let next = if soon { span.min(JOIN_RETRY_INTERVAL) } else { span / 2 + self.jitter(span) };
         self.set_timer_after(TimerKey::Discovery, next);
@@ -238,7 +238,7 @@ impl Machine {
         self.raise_incarnation(self.local_member.incarnation);
         self.broadcast_self();
         let unacknowledged = self.members.sample(&mut self.rng, LEAVE_ACKS, |_| true);
-        let deadline = self.now() + self.settings.pace.leave;
+        let deadline = self.now() + self.settings.timing.leave;
         self.join.leaving =
             Some(Leaving { deadline, unacknowledged, attempts: 0, is_finished: false });
         self.announce_leave();

@@ -9,7 +9,7 @@ use super::members::Members;
 use super::probe::Probes;
 use super::replicas::Replicas;
 use super::rumors::Rumors;
-use super::seal::Seal;
+use super::seal::Cipher;
 use super::settings::{Settings, Timing};
 use super::wire::VERSION;
 use crate::basics::id::{InstanceId, QueryId};
@@ -38,7 +38,7 @@ pub enum Input {
     Asked {
         /// An ID that the driver chooses, to match the response to its connection.
         ask: QueryId,
-        /// The request body, at most [`CONSULT_MAX`] bytes.
+        /// The request body, at most [`SYNC_BYTES_MAX`] bytes.
         bytes: Bytes,
     },
     /// A sync request made by [`Action::Consult`] completed or failed.
@@ -46,7 +46,7 @@ pub enum Input {
     Answered {
         /// The ID from [`Action::Consult`].
         ask: QueryId,
-        /// The response body, at most [`CONSULT_MAX`] bytes, or `None` if the request failed.
+        /// The response body, at most [`SYNC_BYTES_MAX`] bytes, or `None` if the request failed.
         answer: Option<Bytes>,
     },
     /// Replaces the seed addresses: the gossip ports of nodes through which to join the cluster.
@@ -94,7 +94,7 @@ pub enum Action {
         to: InstanceId,
         /// The address of the node's gossip port.
         addr: SocketAddr,
-        /// The request body, at most [`CONSULT_MAX`] bytes.
+        /// The request body, at most [`SYNC_BYTES_MAX`] bytes.
         bytes: Bytes,
     },
     /// Send the response to a sync request received as [`Input::Asked`].
@@ -102,7 +102,7 @@ pub enum Action {
     Answer {
         /// The ID from [`Input::Asked`].
         ask: QueryId,
-        /// The response body, at most [`CONSULT_MAX`] bytes.
+        /// The response body, at most [`SYNC_BYTES_MAX`] bytes.
         bytes: Bytes,
     },
     /// A member joined or its record changed. A change to `Dead` or `Left` is reported once;
@@ -237,7 +237,7 @@ pub(super) enum TimerKey {
 pub struct Machine {
     pub(super) settings: Settings,
     /// Datagram encryption, or `None` if the cluster has no keys.
-    pub(super) cipher: Option<Seal>,
+    pub(super) cipher: Option<Cipher>,
     /// Rate-limits the reports of datagrams that failed decryption.
     pub(super) decrypt_failure_throttle: Throttle,
     /// The live nodes that are too old to be members, and whose packets are therefore ignored.
@@ -300,11 +300,11 @@ impl Machine {
             addr: settings.addr,
             versions: (VERSION, VERSION),
             id: settings.id.clone(),
-            notes: settings.notes.clone(),
+            metadata: settings.metadata.clone(),
         };
         let Settings { keys, cluster, boot: instance, .. } = &settings;
         let mut machine = Self {
-            cipher: Seal::new(keys, cluster, *instance, seed),
+            cipher: Cipher::new(keys, cluster, *instance, seed),
             decrypt_failure_throttle: Throttle::default(),
             outdated_nodes: BTreeMap::new(),
             local_member,
@@ -331,7 +331,7 @@ impl Machine {
             started_at: now,
             settings,
         };
-        let Timing { contact, catch_up, .. } = machine.settings.pace;
+        let Timing { contact, catch_up, .. } = machine.settings.timing;
         // Add jitter, so that nodes that start together do not contact seeds in lockstep.
         let part = machine.jitter(contact.min(JOIN_RETRY_INTERVAL));
         machine.set_timer_after(TimerKey::Discovery, part);
@@ -487,8 +487,7 @@ impl crate::Machine for Machine {
 }
 
 /// The maximum size in bytes of a sync request or response.
-#[doc(alias = "MAX_SYNC_SIZE")]
-pub const CONSULT_MAX: usize = 1 << 20;
+pub const SYNC_BYTES_MAX: usize = 1 << 20;
 /// The maximum (least healthy) value of the local health multiplier (Lifeguard's S).
 pub const HEALTH_MAX: u32 = 8;
 /// If a timer fires at least this late, this node assumes that it was suspended or starved of CPU

@@ -103,7 +103,7 @@ pub struct Member {
     /// The member's node ID.
     pub id: NodeId,
     /// Key-value metadata that the member advertises.
-    pub notes: Vec<(u8, Arc<str>)>,
+    pub metadata: Vec<(u8, Arc<str>)>,
 }
 
 /// The precedence of a member record. Of two records with the same node ID, the higher rank wins.
@@ -118,7 +118,7 @@ impl Member {
 
     /// Returns the version of Pico that the member reports.
     pub(crate) fn version(&self) -> Option<[u32; 3]> {
-        let (_, text) = self.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM)?;
+        let (_, text) = self.metadata.iter().find(|(key, _)| *key == METADATA_PROGRAM)?;
         let mut numbers = text.split(['.', '-']).map(|number| number.parse().ok());
         Some([numbers.next()??, numbers.next()??, numbers.next()??])
     }

@@ -125,7 +125,7 @@ pub mod wire;
 #[doc(inline)]
 pub use directory::Op;
 pub use keys::{Key, Keyring, ParseKeyError};
-pub use machine::{Action, CONSULT_MAX, Counts, Input, Machine, UnexpectedPeer};
+pub use machine::{Action, Counts, Input, Machine, SYNC_BYTES_MAX, UnexpectedPeer};
 pub use member::{Member, NodeId, State};
 pub use settings::{Settings, Timing};
 pub use view::{Lag, View};

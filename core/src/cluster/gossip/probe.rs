@@ -126,7 +126,7 @@ impl Machine {
         }
         self.set_timer_after(
             TimerKey::ProtocolPeriod,
-            self.settings.pace.period * (self.local_health + 1),
+            self.settings.timing.period * (self.local_health + 1),
         );
         // If no live member remains in the current pass, reshuffle and try once more.
         for _ in 0..2 {
@@ -144,7 +144,7 @@ impl Machine {
     /// it is the only live member, also starts the probe and anti-entropy timers.
     pub(super) fn add_to_probe_order(&mut self, instance: InstanceId) {
         if self.members.live.len() == 1 {
-            let Timing { period, compare, .. } = self.settings.pace;
+            let Timing { period, compare, .. } = self.settings.timing;
             self.set_timer_after(TimerKey::ProtocolPeriod, period);
             self.set_timer_after(TimerKey::AntiEntropy, compare);
         }
@@ -188,7 +188,7 @@ impl Machine {
             .map_or(PING_TIMEOUT_MAX, |rtt| rtt * 4)
             .clamp(PING_TIMEOUT_MIN, PING_TIMEOUT_MAX);
         let scale = self.local_health + 1;
-        let span = self.settings.pace.probe.max(wait * 2 + RELAY_WAIT);
+        let span = self.settings.timing.probe.max(wait * 2 + RELAY_WAIT);
         let now = self.now();
         let probe = Probe {
             started_at: now,
@@ -263,7 +263,7 @@ impl Machine {
             let to = known.member.addr;
             let seq =
                 self.probes.register_ping(self.clock.now(), *helper, PingPurpose::Indirect(target));
-            self.send_messages(*helper, to, &[Message::Relay { seq, target, addr }]);
+            self.send_messages(*helper, to, &[Message::PingReq { seq, target, addr }]);
         }
         let tcp_ping = self.ping_over_tcp(target, addr);
         if let Some(probe) = self.probes.active.get_mut(&target) {

@@ -133,7 +133,7 @@ impl Replicas {
         }
     }
 
-    /// Returns a request for the missing log entries (`Want`) of each replica that is behind. Skips
+    /// Returns a request for the missing log entries (`OpsRequest`) of each replica that is behind. Skips
     /// replicas that already have an outstanding request or a snapshot fetch.
     pub(super) fn missing_ops_requests(&mut self, now: Instant, within: Duration) -> Vec<Message> {
         let fetches = &self.fetches;
@@ -154,7 +154,7 @@ impl Replicas {
 }
 
 impl Entry {
-    /// Returns a request (`Want`) for the missing log entries, which times out after the duration
+    /// Returns a request (`OpsRequest`) for the missing log entries, which times out after the duration
     /// `within`. Returns `None` while an earlier request is outstanding.
     fn request_ops(
         &mut self,
@@ -166,7 +166,7 @@ impl Entry {
             return None;
         }
         self.request_deadline = Some(now + within);
-        Some(Message::Want { boot: instance, after: self.replica.head() })
+        Some(Message::OpsRequest { boot: instance, after: self.replica.head() })
     }
 }
 
@@ -333,7 +333,7 @@ impl Machine {
         if self.local_log.pending() > 0 {
             self.set_timer_at(
                 TimerKey::CommitLog,
-                self.dissemination.last_commit_at + self.settings.pace.debounce,
+                self.dissemination.last_commit_at + self.settings.timing.debounce,
             );
         }
     }
@@ -381,8 +381,8 @@ mod tests {
             generation: 1,
             id: NodeId::parse(b"node-1").unwrap(),
             addr: ([10, 0, 0, 1], 8003).into(),
-            notes: Vec::new(),
-            pace: Timing::default(),
+            metadata: Vec::new(),
+            timing: Timing::default(),
         };
         let mut machine = Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         machine.replicas.entries_max = 10;

@@ -38,7 +38,8 @@ impl Rumors {
     /// Queues an update about a node. A full record (`Member`) replaces all queued updates about
     /// that node. Suspicions (`StateUpdate`) that different nodes raised are all kept.
     pub(super) fn enqueue(&mut self, now: Instant, about: InstanceId, message: &Message) {
-        let accuser = if let Message::Standing(update) = message { Some(update.by) } else { None };
+        let accuser =
+            if let Message::StateUpdate(update) = message { Some(update.by) } else { None };
         let dead = matches!(message, Message::Member(update) if update.state == State::Dead);
         let key = (about, accuser);
         match accuser {

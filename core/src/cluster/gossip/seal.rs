@@ -19,8 +19,7 @@ pub const SEALED: u8 = 2;
 
 /// Encrypts and decrypts one node's gossip datagrams, with replay protection.
 #[derive(Debug)]
-#[doc(alias("Cipher", "encryption"))]
-pub struct Seal {
+pub struct Cipher {
     keyring: Keyring,
     cluster: String,
     local_instance: InstanceId,
@@ -55,7 +54,7 @@ pub enum DecryptError {
     Replayed,
 }
 
-impl Seal {
+impl Cipher {
     /// Creates the encryption state for the node with instance ID `local_instance` in the named
     /// cluster. Returns `None` if the keyring is empty.
     pub fn new(

@@ -52,9 +52,9 @@ pub struct Settings {
     pub addr: SocketAddr,
     /// Key-value metadata that this node advertises to the cluster: at most 8 entries, with values
     /// of at most 64 bytes. Key 1 holds the software version.
-    pub notes: alloc::vec::Vec<(u8, Arc<str>)>,
+    pub metadata: alloc::vec::Vec<(u8, Arc<str>)>,
     /// Protocol intervals and timeouts.
-    pub pace: Timing,
+    pub timing: Timing,
 }
 
 impl Settings {
@@ -77,8 +77,8 @@ impl Settings {
             generation,
             id,
             addr,
-            notes: alloc::vec![(METADATA_PROGRAM, env!("CARGO_PKG_VERSION").into())],
-            pace: Timing::default(),
+            metadata: alloc::vec![(METADATA_PROGRAM, env!("CARGO_PKG_VERSION").into())],
+            timing: Timing::default(),
         }
     }
 
@@ -90,8 +90,9 @@ impl Settings {
         if !(1..=CLUSTER_MAX).contains(&self.cluster.len()) {
             return Err("the cluster name must be 1 to 64 bytes long");
         }
-        let has_long_entry = self.notes.iter().any(|(_, entry)| entry.len() > METADATA_BYTES_MAX);
-        if self.notes.len() > METADATA_MAX || has_long_entry {
+        let has_long_entry =
+            self.metadata.iter().any(|(_, entry)| entry.len() > METADATA_BYTES_MAX);
+        if self.metadata.len() > METADATA_MAX || has_long_entry {
             return Err("node metadata is limited to 8 entries of 64 bytes each");
         }
         let ip = self.addr.ip();
@@ -129,7 +130,7 @@ pub struct Timing {
     /// behind. Default: 10 s.
     pub catch_up: Duration,
     /// The timeout of a sync request (a gossip packet sent over TCP). Default: 5 s.
-    pub consult: Duration,
+    pub sync_timeout: Duration,
     /// How long a leaving node waits for its leave announcement to be acknowledged. Default: 1 s.
     pub leave: Duration,
     /// How long the records of dead and departed members are kept. Default: 24 hours.
@@ -150,7 +151,7 @@ impl Default for Timing {
             compare: Duration::from_secs(1),
             contact: Duration::from_secs(10),
             catch_up: Duration::from_secs(10),
-            consult: Duration::from_secs(5),
+            sync_timeout: Duration::from_secs(5),
             leave: Duration::from_secs(1),
             gone: Duration::from_hours(24),
             push_bytes: 1_000_000,

@@ -71,8 +71,10 @@ impl Machine {
         };
         let from = *from;
         let message = match fetch.next() {
-            Ok(Step::Page { after }) => Message::PageWant { boot: instance, after: after.cloned() },
-            Ok(Step::Ops { after }) => Message::Want { boot: instance, after },
+            Ok(Step::Page { after }) => {
+                Message::PageRequest { boot: instance, after: after.cloned() }
+            }
+            Ok(Step::Ops { after }) => Message::OpsRequest { boot: instance, after },
             Ok(Step::Done) => return self.install_snapshot(instance),
             Err(_) => {
                 self.replicas.fetches.remove(&instance);

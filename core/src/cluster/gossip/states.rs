@@ -46,7 +46,7 @@ impl Machine {
         let suspicion = self.members.get(instance).and_then(|known| known.suspicion.as_ref());
         self.members.is_live(instance)
             && suspicion
-                .is_none_or(|suspicion| suspicion.age(self.now()) < self.settings.pace.probe)
+                .is_none_or(|suspicion| suspicion.age(self.now()) < self.settings.timing.probe)
     }
 
     /// Handles a stale claim that a node is alive, meaning that a stored record or tombstone takes
@@ -96,7 +96,7 @@ impl Machine {
         }
         if self.members.get(claim.boot).is_none() {
             if claim.state.is_live() && claim.boot != from.instance {
-                self.append(reply, &Message::Who(claim.boot));
+                self.append(reply, &Message::MemberRequest(claim.boot));
             }
             return;
         }
@@ -131,7 +131,12 @@ impl Machine {
             let by = if state == State::Left { instance } else { self.local_member.boot };
             self.append(
                 reply,
-                &Message::Standing(StateUpdate { boot: instance, incarnation: stored, state, by }),
+                &Message::StateUpdate(StateUpdate {
+                    boot: instance,
+                    incarnation: stored,
+                    state,
+                    by,
+                }),
             );
         }
     }
@@ -242,7 +247,7 @@ impl Machine {
     fn record_suspicion(&mut self, instance: InstanceId, incarnation: u64, by: InstanceId) {
         let now = self.now();
         let size = self.cluster_size();
-        let unit = self.settings.pace.probe;
+        let unit = self.settings.timing.probe;
         if !self.members.is_live(instance) {
             // The member is recorded as dead or departed. Only the member itself raises its
             // incarnation number, so a suspicion with a higher number proves that it was alive more
@@ -266,7 +271,7 @@ impl Machine {
         let before = self.members.update_state(now, instance, incarnation, State::Suspect);
         self.set_timer_at(TimerKey::Suspicion(instance), until);
         let claim = StateUpdate { boot: instance, incarnation, state: State::Suspect, by };
-        self.broadcast(instance, &Message::Standing(claim));
+        self.broadcast(instance, &Message::StateUpdate(claim));
         if before.is_none() {
             return;
         }

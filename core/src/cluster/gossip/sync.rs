@@ -63,7 +63,7 @@ impl Machine {
         let to = packet.to;
         self.pending_syncs
             .insert(ask, PendingSync { peer: to, addr, purpose, sent_at: self.now() });
-        self.set_timer_after(TimerKey::SyncTimeout(ask), self.settings.pace.consult);
+        self.set_timer_after(TimerKey::SyncTimeout(ask), self.settings.timing.sync_timeout);
         let bytes = packet.into_bytes();
         self.push_action(Action::Consult { ask, to, addr, bytes });
         Some(ask)

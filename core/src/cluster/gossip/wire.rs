@@ -29,14 +29,13 @@ pub enum Message {
         /// The instance ID of the node that should respond. `InstanceId(0)` matches any receiver.
         target: InstanceId,
     },
-    /// Acknowledges a `Ping`, or reports that the target of a `Relay` responded.
+    /// Acknowledges a `Ping`, or reports that the target of a `PingReq` responded.
     Ack {
-        /// The sequence number of the `Ping` or `Relay`.
+        /// The sequence number of the `Ping` or `PingReq`.
         seq: u64,
     },
     /// Requests an indirect probe: the receiver pings the target for the sender (SWIM's ping-req).
-    #[doc(alias = "PingReq")]
-    Relay {
+    PingReq {
         /// The requester's sequence number, which the `Ack` or `Nack` echoes.
         seq: u64,
         /// The instance ID of the node to ping.
@@ -44,22 +43,20 @@ pub enum Message {
         /// The target's gossip address.
         addr: SocketAddr,
     },
-    /// Reports that the target of a `Relay` did not respond in time (Lifeguard's nack).
+    /// Reports that the target of a `PingReq` did not respond in time (Lifeguard's nack).
     Nack {
-        /// The sequence number of the `Relay`.
+        /// The sequence number of the `PingReq`.
         seq: u64,
     },
     /// The full record of a member.
     Member(Member),
     /// A state update for a known member (SWIM's alive, suspect and confirm).
-    Standing(StateUpdate),
+    StateUpdate(StateUpdate),
     /// Requests the `Member` record of the node with this instance ID.
-    #[doc(alias = "MemberRequest")]
-    Who(InstanceId),
+    MemberRequest(InstanceId),
     /// The anti-entropy digest: a hash of the sender's list of live nodes and its position in each
     /// node's endpoint log.
-    #[doc(alias = "Digest")]
-    Root(u64),
+    Digest(u64),
     /// The sender's view of live nodes: each node's incarnation number and the last sequence number
     /// (head) of its endpoint log.
     Heads {
@@ -79,8 +76,7 @@ pub enum Message {
         ops: Vec<Op>,
     },
     /// Requests entries from a node's endpoint log.
-    #[doc(alias = "OpsRequest")]
-    Want {
+    OpsRequest {
         /// The instance ID of the node that owns the log.
         boot: InstanceId,
         /// Only log entries after this sequence number are requested.
@@ -95,8 +91,7 @@ pub enum Message {
         head: u64,
     },
     /// Requests one page of a snapshot of a member's endpoints.
-    #[doc(alias = "PageRequest")]
-    PageWant {
+    PageRequest {
         /// The instance ID of the node that serves the endpoints.
         boot: InstanceId,
         /// The page starts after this endpoint, or at the beginning if `None`.
@@ -137,7 +132,7 @@ pub enum Scope {
     Some,
     /// All live members.
     All,
-    /// The most recently changed nodes, in response to an anti-entropy digest (`Root`) that did not
+    /// The most recently changed nodes, in response to an anti-entropy digest (`Digest`) that did not
     /// match. A receiver that finds no difference in this list follows up with a full sync over
     /// TCP.
     Latest,
@@ -286,20 +281,20 @@ impl Message {
         let (kind, _) = match self {
             Self::Ping { seq, target } => (1, out.put_varint(*seq).put_fixed_u64(target.0)),
             Self::Ack { seq } => (2, out.put_varint(*seq)),
-            Self::Relay { seq, target, addr } => {
+            Self::PingReq { seq, target, addr } => {
                 (3, out.put_varint(*seq).put_fixed_u64(target.0).put_address(addr))
             }
             Self::Nack { seq } => (4, out.put_varint(*seq)),
             Self::Member(member) => (5, out.put_member(member)),
-            Self::Standing(StateUpdate { boot: instance, incarnation, state, by }) => (
+            Self::StateUpdate(StateUpdate { boot: instance, incarnation, state, by }) => (
                 6,
                 out.put_fixed_u64(instance.0)
                     .put_varint(*incarnation)
                     .put_byte(state.byte())
                     .put_fixed_u64(by.0),
             ),
-            Self::Who(instance) => (7, out.put_fixed_u64(instance.0)),
-            Self::Root(hash) => (8, out.put_fixed_u64(*hash)),
+            Self::MemberRequest(instance) => (7, out.put_fixed_u64(instance.0)),
+            Self::Digest(hash) => (8, out.put_fixed_u64(*hash)),
             Self::Heads { scope, heads } => {
                 let out = heads.iter().fold(out.put_byte(scope.to_byte()), |out, head| {
                     out.put_fixed_u64(head.boot.0)
@@ -311,13 +306,13 @@ impl Message {
             Self::Ops { boot: instance, first, ops } => {
                 (10, out.put_fixed_u64(instance.0).put_varint(*first).put_ops(ops))
             }
-            Self::Want { boot: instance, after } => {
+            Self::OpsRequest { boot: instance, after } => {
                 (11, out.put_fixed_u64(instance.0).put_varint(*after))
             }
             Self::Behind { boot: instance, head } => {
                 (12, out.put_fixed_u64(instance.0).put_varint(*head))
             }
-            Self::PageWant { boot: instance, after } => (
+            Self::PageRequest { boot: instance, after } => (
                 13,
                 out.put_fixed_u64(instance.0)
                     .put_text(after.as_ref().map_or("", EndpointId::as_str)),
@@ -339,21 +334,21 @@ impl Message {
         Ok(Some(match kind {
             1 => Self::Ping { seq: from.read_varint()?, target: read_instance_id_or_any(from)? },
             2 => Self::Ack { seq: from.read_varint()? },
-            3 => Self::Relay {
+            3 => Self::PingReq {
                 seq: from.read_varint()?,
                 target: read_instance_id(from)?,
                 addr: read_address(from)?,
             },
             4 => Self::Nack { seq: from.read_varint()? },
             5 => Self::Member(read_member(from)?),
-            6 => Self::Standing(StateUpdate {
+            6 => Self::StateUpdate(StateUpdate {
                 boot: read_instance_id(from)?,
                 incarnation: read_counter(from)?,
                 state: read_state(from)?,
                 by: read_instance_id(from)?,
             }),
-            7 => Self::Who(read_instance_id(from)?),
-            8 => Self::Root(read_fixed_u64(from)?),
+            7 => Self::MemberRequest(read_instance_id(from)?),
+            8 => Self::Digest(read_fixed_u64(from)?),
             9 => {
                 let byte = from.read_u8()?;
                 let known = Scope::ALL.into_iter().find(|scope| scope.to_byte() == byte);
@@ -376,13 +371,13 @@ impl Message {
                 }
                 Self::Ops { boot: instance, first, ops }
             }
-            11 => Self::Want { boot: read_instance_id(from)?, after: read_counter(from)? },
+            11 => Self::OpsRequest { boot: read_instance_id(from)?, after: read_counter(from)? },
             12 => Self::Behind { boot: read_instance_id(from)?, head: read_counter(from)? },
             13 => {
                 let instance = read_instance_id(from)?;
                 let name = from.read_length_prefixed()?;
                 let after = (!name.is_empty()).then(|| parse_endpoint(name)).transpose()?;
-                Self::PageWant { boot: instance, after }
+                Self::PageRequest { boot: instance, after }
             }
             14 => Self::Page {
                 boot: read_instance_id(from)?,

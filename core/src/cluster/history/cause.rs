@@ -2,9 +2,7 @@
 
 use crate::basics::reason::{Ending, Reason, Retry};
 use crate::interface::host::Fault;
-use crate::interface::log_event::{
-    DisconnectReason, HANDSHAKE_TIMEOUT, LOOKUP_TIMEOUT, TLS_TIMEOUT, TlsError,
-};
+use crate::interface::log_event::{DisconnectReason, TlsError};
 use serde::{Serialize, Serializer};
 
 macro_rules! causes {
@@ -146,8 +144,8 @@ impl Cause {
         match why {
             DisconnectReason::Fault(Fault::Refused) => Self::ConnectionRefused,
             DisconnectReason::Fault(Fault::TimedOut | Fault::Unreachable)
-            | TLS_TIMEOUT
-            | HANDSHAKE_TIMEOUT => Self::NetworkLost,
+            | DisconnectReason::TlsTimeout
+            | DisconnectReason::HandshakeTimeout => Self::NetworkLost,
             DisconnectReason::Reason(reason) if reason.is_silence() => Self::NetworkLost,
             DisconnectReason::Fault(Fault::Reset) | DisconnectReason::Reason(Reason::Closed) => {
                 Self::ConnectionReset
@@ -155,7 +153,9 @@ impl Cause {
             DisconnectReason::Reason(reason) if matches!(reason.retry(), Retry::Lost) => {
                 Self::ConnectionReset
             }
-            DisconnectReason::Fault(Fault::NoSuchHost) | LOOKUP_TIMEOUT => Self::DnsFailed,
+            DisconnectReason::Fault(Fault::NoSuchHost) | DisconnectReason::LookupTimeout => {
+                Self::DnsFailed
+            }
             DisconnectReason::Fault(Fault::Proxy(_)) => Self::ProxyFailed,
             // The roles are the reverse of those in a node's handshake.
             DisconnectReason::Fault(Fault::Tls(error)) => match Self::from_handshake_error(error) {

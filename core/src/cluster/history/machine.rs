@@ -16,7 +16,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Timers;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{Kind, Record};
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::routing::{AgentState, EndpointId, Target, TenantFilter};
 
 /// The settings of the history.
@@ -80,7 +80,7 @@ pub enum Action {
     /// Send a request to the webhook's receiver.
     DeliverWebhook(Delivery),
     /// Log an event.
-    Event(Event),
+    Log(LogEvent),
 }
 
 /// The history of the whole cluster, as one node knows it.
@@ -461,8 +461,8 @@ impl History {
                     && let Some(suppressed) =
                         self.full_warning_throttle.admit(now.instant, SWEEP_INTERVAL)
                 {
-                    let event = Event::HistoryFull { endpoint, suppressed };
-                    self.actions.push_back(Action::Event(event));
+                    let event = LogEvent::HistoryFull { endpoint, suppressed };
+                    self.actions.push_back(Action::Log(event));
                 }
                 self.nodes.expire(now.unix);
                 let is_recent = |last: Millis| now.unix < last + unattributed::RETENTION;

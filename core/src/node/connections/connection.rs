@@ -288,9 +288,9 @@ pub(in crate::node) enum Action {
     /// This peer has passed the allowlist of this endpoint with a request that it has forwarded.
     UntrustedProxy(Box<(EndpointId, IpAddr)>),
     /// Log this event about a malformed request, unless there are too many.
-    LogMalformed(Box<crate::interface::event::Event>),
+    LogMalformed(Box<LogEvent>),
     /// Emit this event.
-    Report(Box<crate::interface::event::Event>),
+    Report(Box<LogEvent>),
     /// Log this event.
     Log(Box<LogEvent>),
     /// Send FIN once the outbox is empty.

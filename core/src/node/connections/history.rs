@@ -6,7 +6,7 @@ use crate::access::auth::Token;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::{Cause, TunnelChange};
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::routing::EndpointId;
 
 /// What an agent's connection reports to its worker.
@@ -15,7 +15,7 @@ pub(in crate::node) enum Report {
     Tunnel(EndpointId, TunnelChange),
     Refused(Refusal),
     /// The tunnel's token has expired or was revoked.
-    TokenEnded(Event),
+    TokenEnded(LogEvent),
 }
 
 /// A registration that was refused.

@@ -72,7 +72,7 @@ impl Acme {
         if matches!(self.client_state, ClientState::Disabled | ClientState::Joining) {
             return;
         }
-        let staying = peers.values().filter(|peer| peer.standing != PeerHealth::Leaving);
+        let staying = peers.values().filter(|peer| peer.health != PeerHealth::Leaving);
         let names = staying.map(|peer| &peer.id).chain([&self.node_name]);
         let mut members: Vec<String> = names.cloned().collect();
         members.sort_unstable();

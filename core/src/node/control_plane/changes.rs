@@ -11,7 +11,7 @@ use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::cluster::api::management::AuditEntry;
 use crate::cluster::records::{Input, Kind, Page, Push, Record, WriteLockRequest};
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::{Edit, Operation, Request};
 use crate::node::api::audience::{Comparison, EffectiveAccess};
 use crate::node::api::management::{Context, access_review, ports};
@@ -123,7 +123,7 @@ impl ControlPlane {
             Comparison { after: self.access(), before: &before, stated: &before, visible }
                 .of_file();
         if changes.total > 0 {
-            self.io.emit(Event::AudiencesChanged {
+            self.io.log(LogEvent::AudiencesChanged {
                 is_major: changes.is_major,
                 changes: changes.listed.iter().map(ToString::to_string).collect(),
                 total: changes.total,

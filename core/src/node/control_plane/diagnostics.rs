@@ -5,7 +5,7 @@ use super::io::Io;
 use crate::basics::pause::PauseDetector;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::problems::{Digests, FileStatus};
 use crate::node::model::clocks::{Clocks, SkewLog};
 use crate::node::model::config::NodeConfig;
@@ -63,14 +63,16 @@ impl Diagnostics {
             return false;
         };
         let inactive = now.since(io.now());
-        io.emit(Event::ProcessPaused { duration });
+        io.log(LogEvent::ProcessPaused { duration });
         self.lagging_since = self.lagging_since.map(|since| since + inactive);
         true
     }
 
     /// Logs when the skew of a clock starts and ends.
     pub(super) fn watch_clocks(&mut self, io: &mut Io, clocks: &Clocks<'_>) {
-        self.skew_log.update(io.now(), clocks, io.events());
+        for event in self.skew_log.update(io.now(), clocks) {
+            io.log(event);
+        }
     }
 
     /// Records whether this node lacks some changes of the other nodes' endpoints.
@@ -82,7 +84,7 @@ impl Diagnostics {
     /// Logs when a write to storage starts to hang.
     pub(super) fn watch_storage(&mut self, io: &mut Io, is_stalled: bool) {
         if is_stalled && !self.was_storage_stalled {
-            io.emit(Event::StorageStalled);
+            io.log(LogEvent::StorageStalled);
         }
         self.was_storage_stalled = is_stalled;
     }
@@ -131,6 +133,6 @@ mod tests {
         for is_stalled in [true, true, false, true] {
             diagnostics.watch_storage(&mut io, is_stalled);
         }
-        assert_eq!(core::iter::from_fn(|| io.events().poll()).count(), 2);
+        assert_eq!(core::iter::from_fn(|| io.poll()).count(), 2);
     }
 }

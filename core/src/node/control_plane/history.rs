@@ -79,7 +79,7 @@ impl Recorder {
                         membership.clocks(io.now()).local_clock_correction();
                     io.push(DriverRequest::Webhook(delivery.into()).send());
                 }
-                Action::Event(event) => io.emit(event),
+                Action::Log(event) => io.log(event),
             }
         }
         has_written

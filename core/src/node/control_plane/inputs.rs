@@ -13,7 +13,7 @@ use crate::cluster::gossip::{self, Member};
 use crate::cluster::history::Input as HistoryInput;
 use crate::cluster::management::port::BindFailures;
 use crate::cluster::records::{self, Push, WriteLockRequest};
-use crate::interface::event::Event as HostEvent;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::queries;
 use crate::node::api::domains::DomainRecords;
 use crate::node::message::{CertificateUpdate, ToControlPlane};
@@ -207,7 +207,7 @@ impl ControlPlane {
             Event::MemberFound(addr) => self.on_member_found(addr),
             Event::MemberChanged(member) => self.on_member_changed(&member),
             Event::IdTakenOver { node, previous, successor } => {
-                self.io.emit(HostEvent::NodeIdTakenOver { node, previous, successor });
+                self.io.log(LogEvent::NodeIdTakenOver { node, previous, successor });
             }
             Event::Ready => self.mark_ready(),
             Event::DuplicateId => {

@@ -3,7 +3,6 @@
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
-use crate::interface::event::{Event, Events};
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::{RequestId, Response};
@@ -15,17 +14,11 @@ pub(super) struct Io {
     clock: Monotonic,
     workers: u16,
     actions: VecDeque<Action<Message>>,
-    events: Events,
 }
 
 impl Io {
     pub(super) fn new(now: Instant, workers: u16) -> Self {
-        Self {
-            clock: Monotonic::starting_at(now),
-            workers,
-            actions: VecDeque::new(),
-            events: Events::default(),
-        }
+        Self { clock: Monotonic::starting_at(now), workers, actions: VecDeque::new() }
     }
 
     /// Advances the clock to `now`, unless it is already later, and returns the resulting time.
@@ -61,14 +54,6 @@ impl Io {
 
     pub(super) fn log(&mut self, event: LogEvent) {
         self.push(Action::Note(event));
-    }
-
-    pub(super) fn emit(&mut self, event: Event) {
-        self.events.push(event);
-    }
-
-    pub(super) const fn events(&mut self) -> &mut Events {
-        &mut self.events
     }
 
     pub(super) fn poll(&mut self) -> Option<Action<Message>> {

@@ -55,7 +55,6 @@ use crate::basics::time::Instant;
 use crate::cluster::history::History;
 use crate::cluster::management::usage::by_day;
 use crate::cluster::{gossip, records};
-use crate::interface::event::Event;
 use crate::interface::host::{Action, Host, Input};
 use crate::node::api::admin::queries::Queries;
 use crate::node::api::management::{LastUse, Management};
@@ -347,10 +346,6 @@ impl Host for ControlPlane {
 
     fn read_capacity(&self, conn: ConnId) -> usize {
         self.membership.read_capacity(conn)
-    }
-
-    fn poll_event(&mut self) -> Option<Event> {
-        self.io.events().poll()
     }
 }
 

@@ -7,7 +7,7 @@ use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::PortIndex;
 use crate::cluster::management::port::{BindFailures, bind_failures_key};
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::management::ports::live_bind_failures;
 use crate::routing::Peers;
 
@@ -29,7 +29,7 @@ impl PortFailures {
         for (cause, numbers) in &failures {
             let is_new = |number: &&u16| known.get(cause).is_none_or(|old| !old.contains(number));
             for &port in numbers.iter().filter(is_new) {
-                io.emit(Event::PortUnavailable { port, reason: cause.clone() });
+                io.log(LogEvent::PortUnavailable { port, reason: cause.clone() });
             }
         }
         *known = failures;
@@ -110,7 +110,7 @@ mod tests {
         let mut failures = PortFailures::new("a");
         failures.on_report(&mut io, WorkerId(0), in_use([80]));
         failures.on_report(&mut io, WorkerId(0), in_use([80, 81]));
-        assert_eq!(core::iter::from_fn(|| io.events().poll()).count(), 2);
+        assert_eq!(core::iter::from_fn(|| io.poll()).count(), 2);
     }
 
     #[test]

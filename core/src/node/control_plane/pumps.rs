@@ -10,11 +10,13 @@ use super::routing::{self, Routing};
 use super::{ControlPlane, usage};
 use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
-use crate::interface::event::Event as HostEvent;
 use crate::interface::host::Action;
+use crate::interface::log_event::LogEvent;
+use crate::node::api::admin::Response;
 use crate::node::message::{DriverRequest, ToWorker};
 use crate::node::model::directory_entry::DirectoryEntry;
 
@@ -125,7 +127,6 @@ impl ControlPlane {
                 routing::Action::Broadcast(message) => self.io.broadcast(&message),
                 routing::Action::Advertise(entry) => self.advertise(entry),
                 routing::Action::Log(event) => self.io.log(event),
-                routing::Action::Event(event) => self.io.emit(event),
                 routing::Action::RouteChanged { change, tunnels, is_online } => {
                     self.limiter.on_route_changed(&change);
                     self.send_to_history(HistoryInput::Online(change.key.id.clone(), is_online));
@@ -157,13 +158,15 @@ impl ControlPlane {
                 lifecycle::Action::Send(worker, message) => self.io.send_to_worker(worker, message),
                 lifecycle::Action::Broadcast(message) => self.io.broadcast(&message),
                 lifecycle::Action::Log(event) => self.io.log(event),
-                lifecycle::Action::Event(event) => self.io.emit(event),
                 lifecycle::Action::History(input) => self.send_to_history(input),
                 lifecycle::Action::Gossip(input) => {
                     self.membership.send_to_gossip(self.io.now(), input);
                 }
                 lifecycle::Action::HandOverAndLeave => self.hand_over_and_leave(),
                 lifecycle::Action::FlushStorage => {
+                    for change in self.write_lock.take_queued() {
+                        self.io.respond(change.id, Response::Error(Reason::Draining));
+                    }
                     self.usage.flush(&mut self.records, &self.snapshot.registry);
                     if let Some(batch) = self.records.final_batch() {
                         self.io.push(DriverRequest::Store(batch).send());
@@ -230,7 +233,7 @@ impl ControlPlane {
         self.publish_revocations();
         self.pump_management();
         if let Some(why) = self.missing_rules_warning() {
-            self.io.emit(HostEvent::RulesMissing { why });
+            self.io.log(LogEvent::RulesMissing { why });
         }
         self.io.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
     }

@@ -202,7 +202,7 @@ mod tests {
         records.put(Kind::REVOCATION, b"key", &[], NEVER_EXPIRES).unwrap();
         let record = records.record(Kind::REVOCATION, b"key").unwrap().clone();
         let node = InstanceId(2);
-        let peer = Peer { id: "b".into(), addr: address(2), standing: PeerHealth::Alive };
+        let peer = Peer { id: "b".into(), addr: address(2), health: PeerHealth::Alive };
         let audience = Audience {
             peers: &[(node, peer)].into(),
             roster: Roster::default(),

@@ -83,7 +83,6 @@ impl ControlPlane {
                     self.io.broadcast(&ToWorker::Disconnect(endpoint));
                 }
                 revocations::Action::Log(event) => self.io.log(event),
-                revocations::Action::Event(event) => self.io.emit(event),
             }
         }
     }
@@ -103,7 +102,7 @@ impl ControlPlane {
                     self.advertise(DirectoryEntry::ObjectSupport(Some(support)));
                     self.pump_gossip();
                 }
-                management::Action::Event(event) => self.io.emit(event),
+                management::Action::Log(event) => self.io.log(event),
             }
         }
     }

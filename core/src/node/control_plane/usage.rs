@@ -11,7 +11,7 @@ use crate::cluster::gossip::State;
 use crate::cluster::management::Registry;
 use crate::cluster::management::usage::{Ledger, Watermark};
 use crate::cluster::records::{self, Kind, Push, Record};
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::management::Management;
 use crate::proxy::traffic::Batch;
 
@@ -72,7 +72,7 @@ impl Usage {
         let was_full = self.ledger.is_full();
         self.ledger.tick(io.now(), membership.peers().len(), registry, records);
         if self.ledger.is_full() && !was_full {
-            io.emit(Event::UsageFull);
+            io.log(LogEvent::UsageFull);
         }
         if self.handover.is_none()
             && let Some(watermark) = self.watermark(records, membership)

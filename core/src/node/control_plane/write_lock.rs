@@ -129,6 +129,11 @@ impl WriteLock {
         self.advance_round(now, members).or_else(|| self.grant(now, members))
     }
 
+    /// Removes the changes that have not run yet.
+    pub(super) fn take_queued(&mut self) -> Vec<Arc<Request>> {
+        self.round.take().map(|round| round.changes).unwrap_or_default()
+    }
+
     /// Lets the next changes run. Until now, another version of a pushed record on any node could
     /// only have been a concurrent one.
     pub(super) const fn release(&mut self) {

@@ -4,7 +4,7 @@ use crate::access::auth::{Revocation, Revoked};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
-use crate::interface::event::{Event, Events};
+use crate::interface::log_event::LogEvent;
 
 /// The clocks of the cluster at one moment. All offsets are seconds ahead of this node's clock.
 #[derive(Debug)]
@@ -124,13 +124,10 @@ impl Skew<'_> {
 }
 
 impl SkewLog {
-    /// Compares the clocks with the previous call, which was about a second earlier.
-    pub(in crate::node) fn update(
-        &mut self,
-        now: Instant,
-        clocks: &Clocks<'_>,
-        events: &mut Events,
-    ) {
+    /// Compares the clocks with the previous call, which was about a second earlier. Returns the
+    /// events to log.
+    pub(in crate::node) fn update(&mut self, now: Instant, clocks: &Clocks<'_>) -> Vec<LogEvent> {
+        let mut events = Vec::new();
         for Skew { node, seconds, reference } in clocks.skews() {
             let episode =
                 self.0.entry(node.into()).or_insert(SkewPeriod { first_seen: now, last_seen: now });
@@ -138,16 +135,17 @@ impl SkewLog {
             episode.last_seen = now;
             if episode.is_reported() && !was_reported {
                 let reference = reference.map(String::from);
-                events.push(Event::ClockSkew { node: node.into(), seconds, reference });
+                events.push(LogEvent::ClockSkew { node: node.into(), seconds, reference });
             }
         }
         for (node, episode) in
             self.0.extract_if(.., |_, period| now.since(period.last_seen) >= END_AFTER)
         {
             if episode.is_reported() {
-                events.push(Event::ClockSkewEnded { node });
+                events.push(LogEvent::ClockSkewEnded { node });
             }
         }
+        events
     }
 }
 

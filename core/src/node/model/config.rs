@@ -136,9 +136,6 @@ pub struct NodeConfig {
 
     /// Whether to emit a log event for every request. The default is `true`.
     pub log_requests: bool,
-    /// Whether `refused_by` in request events includes the rule's key, for `split_refusal`.
-    #[doc(hidden)]
-    pub log_refused_keys: bool,
     /// The latency from which a request counts as slow. The default is one second.
     pub slow_request: Duration,
     /// Whether the node lists the recent clients of each endpoint. The default is `true`.
@@ -266,7 +263,6 @@ impl NodeConfig {
             rebalance: Rebalance::default(),
             shortcut_requests: 1_000,
             log_requests: true,
-            log_refused_keys: false,
             slow_request: DEFAULT_SLOW_THRESHOLD,
             lists_clients: true,
             endpoint_metrics: 0,
@@ -462,12 +458,12 @@ pub struct Rebalance {
     /// up to at least one upstream.
     pub rate_permille: u32,
     /// A node with this many upstreams or fewer asks none to move.
-    pub least: u64,
+    pub min_upstreams: u64,
 }
 
 impl Default for Rebalance {
     fn default() -> Self {
-        Self { threshold_permille: Some(200), rate_permille: 5, least: 50 }
+        Self { threshold_permille: Some(200), rate_permille: 5, min_upstreams: 50 }
     }
 }
 

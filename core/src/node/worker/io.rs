@@ -5,8 +5,8 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
-use crate::interface::event::Events;
 use crate::interface::host::Action;
+use crate::interface::log_event::LogEvent;
 use crate::node::message::{Message, ToControlPlane};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
@@ -24,7 +24,6 @@ pub(super) struct Io {
     pub(super) config: Arc<NodeConfig>,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) actions: VecDeque<Action<Message>>,
-    pub(super) events: Events,
 }
 
 impl Io {
@@ -37,8 +36,11 @@ impl Io {
             config: config.to_shared(),
             snapshot: Snapshot::initial(config),
             actions: VecDeque::new(),
-            events: Events::default(),
         }
+    }
+
+    pub(super) fn log(&mut self, event: LogEvent) {
+        self.actions.push_back(Action::Note(event));
     }
 
     pub(super) fn send_to_control_plane(&mut self, message: ToControlPlane) {

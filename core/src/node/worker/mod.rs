@@ -52,7 +52,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
-use crate::interface::event;
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice};
 use crate::interface::log_event::LogEvent;
@@ -349,10 +348,6 @@ impl Host for Worker {
 
     fn poll_port_change(&mut self) -> Option<PortChange> {
         self.public_ports.poll_change()
-    }
-
-    fn poll_event(&mut self) -> Option<event::Event> {
-        self.io.events.poll()
     }
 
     fn notice(&self, notice: Notice) -> Option<Message> {

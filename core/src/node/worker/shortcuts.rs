@@ -5,7 +5,7 @@ use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::event::{Event, Shortcut};
+use crate::interface::log_event::{LogEvent, Shortcut};
 use crate::node::message::ToControlPlane;
 use crate::routing::{EXACT_WEIGHT_MAX, RouteKey, Target};
 
@@ -33,7 +33,7 @@ impl Shortcuts {
     ) {
         let endpoint = shortcut.endpoint.clone();
         self.open.insert(conn, shortcut.clone());
-        io.events.push(Event::ShortcutOpened { shortcut });
+        io.log(LogEvent::ShortcutOpened { shortcut, is_agent: false });
         let target = io.tunnel(conn);
         let bypassed_node = Some(bypassed_node);
         io.send_to_control_plane(ToControlPlane::Shortcut { endpoint, target, bypassed_node });
@@ -43,7 +43,7 @@ impl Shortcuts {
     pub(super) fn remove(&mut self, io: &mut Io, conn: ConnId, reason: Reason) -> bool {
         let Some(shortcut) = self.open.remove(&conn) else { return false };
         let endpoint = shortcut.endpoint.clone();
-        io.events.push(Event::ShortcutClosed { shortcut, reason });
+        io.log(LogEvent::ShortcutClosed { shortcut, reason, is_agent: false });
         let target = io.tunnel(conn);
         io.send_to_control_plane(ToControlPlane::Shortcut {
             endpoint,

@@ -39,7 +39,7 @@ pub(super) fn peers(instances: impl IntoIterator<Item = u64>) -> Peers {
     let peer = |instance| Peer {
         id: format!("node-{instance}"),
         addr: ADDRESS,
-        standing: PeerHealth::Alive,
+        health: PeerHealth::Alive,
     };
     instances.into_iter().map(|instance| (InstanceId(instance), peer(instance))).collect()
 }

@@ -120,7 +120,7 @@ pub(super) fn send_node_count(io: &Io, conns: &mut Connections, conn: ConnId, co
 /// Returns the number of nodes that agents can connect to, including this one. The result is at most
 /// the number of an agent's tunnels per endpoint, because the agent cannot use more nodes.
 pub(super) fn node_count(peers: &Peers) -> usize {
-    let stays = |peer: &&Peer| peer.standing != PeerHealth::Leaving;
+    let stays = |peer: &&Peer| peer.health != PeerHealth::Leaving;
     1 + peers.values().filter(stays).take(PER_LISTENER_MAX - 1).count()
 }
 

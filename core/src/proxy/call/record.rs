@@ -34,7 +34,7 @@ pub(crate) struct Record {
     /// Why the call failed, if it did.
     pub(crate) reason: Option<Reason>,
     /// The access rule and its key, or the quota, that rejected the request, if any.
-    pub(crate) refused_by: Option<String>,
+    pub(crate) refused_by: Option<log_event::Refuser>,
     /// The number of body bytes received from the caller.
     pub(crate) bytes_in: u64,
     /// The number of body bytes sent to the caller.
@@ -147,13 +147,8 @@ impl Record {
         }
     }
 
-    /// Converts the record of a call that finished at `now` into an access log event. Programs
-    /// compare `refused_by`, so it includes the rule's key only `with_key`.
-    pub(crate) fn into_log_event(mut self, now: Instant, with_key: bool) -> log_event::Request {
-        if !with_key && self.refused_by.is_some() {
-            let (rule, _) = log_event::split_refusal(self.refused_by.as_deref());
-            self.refused_by = rule.map(String::from);
-        }
+    /// Converts the record of a call that finished at `now` into an access log event.
+    pub(crate) fn into_log_event(self, now: Instant) -> log_event::Request {
         let reason = self.reason.filter(|reason| !self.is_normal_close(*reason));
         log_event::Request {
             id: self.id,

@@ -9,7 +9,7 @@ use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::log_event::split_refusal;
+use crate::interface::log_event::Refuser;
 use crate::routing::{RouteKey, Target};
 use core::cmp::Reverse;
 
@@ -28,7 +28,7 @@ pub(crate) struct Trace {
     pub(crate) slow_threshold: Option<Duration>,
     /// The part of the latency that was spent in failed attempts or waiting for an agent.
     pub(crate) delay: Duration,
-    pub(crate) refused_by: Option<String>,
+    pub(crate) refused_by: Option<Refuser>,
     pub(crate) started_at: Instant,
     /// When the last request byte before the response arrived.
     pub(crate) uploaded_at: Instant,
@@ -97,7 +97,7 @@ impl Trace {
 
     /// Explains a refusal by the key that has caused it, because many keys share one error code.
     fn diagnose_refusal(&self, cause: Cause) -> Diagnosis {
-        let (text, remedy) = match split_refusal(self.refused_by.as_deref()).1 {
+        let (text, remedy) = match self.refused_by.as_ref().and_then(|refuser| refuser.key) {
             Some("public") => (
                 "the endpoint is neither public nor protected",
                 "Start the agent with --public or with a protection, or protect the endpoint with \

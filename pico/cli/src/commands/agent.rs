@@ -8,7 +8,6 @@ use super::token_hint::PresentedToken;
 use super::watch::ConfigWatch;
 use crate::inspector;
 use pico_core::agent::Options;
-use pico_core::event::Event;
 use pico_core::host::Transport;
 use pico_core::log_event::LogEvent;
 use pico_io::config::{Agent, Refusal, Server, Warning};
@@ -45,7 +44,6 @@ pub(super) fn run<P: Platform>(
     agent.options.report_access = true;
     agent.options.serves_while_stopping = true;
     agent.options.diagnose_services = true;
-    agent.options.report_gateways = true;
     let set_token = PresentedToken::from_config(&agent).install_diagnosis();
     let listeners = agent.options.listeners.clone();
     let inspector = inspector::BoundInspector::new(&mut agent, &listeners)?;
@@ -79,21 +77,7 @@ pub(super) fn run<P: Platform>(
         log::event(&log_event);
         shown.show_event(log_event);
     });
-    let shown = Arc::clone(&screen);
-    let mut plan = Plan::new(agent, log_sink)?.with_events(move |event| {
-        if let Event::AccessChanged { endpoint, service, access, .. } = &event {
-            shown.show_access(endpoint.as_str(), service, access);
-        } else if let Event::LinkChanged { endpoint, service, url, link, .. } = &event {
-            shown.show_private_link(endpoint.as_str(), service, url, link);
-        } else if let Event::LinkExpired { endpoint, service, .. } = &event {
-            shown.show_private_link_expired(endpoint.as_str(), service);
-        }
-        if let Event::ServiceMismatch { endpoint, service, mismatch, role, .. } = &event {
-            shown.show_service_mismatch(endpoint.as_str(), service, *mismatch, *role);
-        }
-        report::record_host_event(&event);
-        log::agent_event(&event);
-    });
+    let mut plan = Plan::new(agent, log_sink)?;
     if let Some(watch) = watch {
         let ports = Arc::clone(&ports);
         let on_reload = move |agent: &Agent| {

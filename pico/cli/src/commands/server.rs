@@ -31,6 +31,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             Ok(Server::load(server_sources(&matches)?.tolerate_broken_lists(), false)?.0)
         })
     });
+    // Only `pico cluster` names a parent.
+    if matches.contains_id("parent") {
+        server.make_trial();
+        server.expect_local_balancer();
+    }
     log::start(server.logs);
     if let Some(file) = found {
         log::using_config(&file);
@@ -44,7 +49,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     // configuration.
     let plan = Plan::bind(server, log_sink)
         .inspect_err(|failure| report::write_exit_reason(&failure.to_string()))?;
-    let plan = plan.expecting_agents().with_events(|event| log::node_event(&event));
+    let plan = plan.expecting_agents();
     let plan = plan.with_config_monitor(monitor);
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {

@@ -3,15 +3,15 @@
 
 use super::receipt::{RemovalReceipt, RevocationReceipt};
 use pico_core::auth;
-use pico_core::event::AgentState;
 use pico_core::gossip::{Counts, Lag};
 use pico_core::id::InstanceId;
 use pico_core::internal::status::{
     EndpointDetail, EndpointEntry, NodeEntry, StatusReport, TargetEntry, TunnelEntry,
 };
+use pico_core::internal::status::{GossipStatus, Listing, NodeStatus, RenderedPage};
+use pico_core::log_event::AgentState;
 use pico_core::routing::PeerHealth;
 use pico_core::rpc::Identity;
-use pico_core::server::status::{GossipStatus, Listing, NodeStatus, RenderedPage};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -85,7 +85,7 @@ object! {
         id: String = row.id.clone(),
         boot: String = format_instance_id(row.instance),
         state: String = row.state.name().into(),
-        address: Option<String> = row.addr.map(|addr| addr.to_string()),
+        address: String = row.addr.to_string(),
         version: Option<String> = row.version.clone(),
         this: bool = row.is_local,
         endpoints: usize = row.endpoints,
@@ -219,7 +219,7 @@ object! {
         draining: bool = numbers.draining,
         endpoints: usize = numbers.endpoints,
         endpoints_here: usize = numbers.endpoints_here,
-        cluster: Option<Cluster> = numbers.gossip.as_ref().map(Cluster::from),
+        cluster: Cluster = Cluster::from(&numbers.gossip),
     }
 }
 

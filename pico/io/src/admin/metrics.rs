@@ -7,12 +7,12 @@ mod endpoints;
 mod problems;
 
 use pico_core::Reason;
-use pico_core::event::AgentState;
+use pico_core::internal::counters::{ByReason, Histogram, Statuses};
 use pico_core::internal::memory::MemoryBudget;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
+use pico_core::internal::status::{BuildInfo, Format, GossipStatus, Metrics, RenderedPage};
 use pico_core::internal::status::{ControlPlaneMetrics, HealthMetrics};
-use pico_core::server::status::{BuildInfo, Format, GossipStatus, Metrics, RenderedPage};
-use pico_core::server::{ByReason, Histogram, Statuses};
+use pico_core::log_event::AgentState;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
     DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text, text,
@@ -68,7 +68,7 @@ impl Collector for MetricsCollector {
             acme::write(&mut page, &control_plane.acme)?;
             endpoints::write(&mut page, &control_plane.traffic)?;
         }
-        self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| encode_cluster(&mut page, gossip))
+        encode_cluster(&mut page, &self.0.numbers.gossip)
     }
 }
 

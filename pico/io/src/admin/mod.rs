@@ -9,15 +9,15 @@ pub use page::{BASE_STYLE, FORMAT_SCRIPT};
 
 use bytes::Bytes;
 use pico_core::internal::admin::Renderer;
+use pico_core::internal::status::RenderedPage;
 use pico_core::internal::status::{AdminPage, StatusReport};
 use pico_core::node::NodeConfig;
-use pico_core::server::status::RenderedPage;
 
 /// Makes a node's admin port serve the dashboard, the metrics and all status routes.
 ///
 /// Call this function if you run the state machines of [`pico_core::node`] with your own driver.
 pub fn enable_admin_pages(config: &mut NodeConfig) {
-    config.renderer = Renderer::Detailed(render);
+    config.renderer = Renderer::new(render);
 }
 
 /// Renders a page of the admin port.

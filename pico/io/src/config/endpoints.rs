@@ -381,7 +381,8 @@ fn parse(
             rule.inheritance = Inheritance::Implied;
         } else if rule.inheritance != Inheritance::Stated {
             // In a file, even a key with its default value makes a rule more than a denylist.
-            rule.inheritance = if states_inherit { Inheritance::Off } else { Inheritance::ByLevel };
+            rule.inheritance =
+                if states_inherit { Inheritance::Off } else { Inheritance::Unstated };
             index.push(&rule.endpoint);
             patterns.push(rule.endpoint.clone());
         }

@@ -43,7 +43,7 @@ use pico_core::id::InstanceId;
 use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
 use pico_core::internal::rules::NetworkSet;
 use pico_core::internal::server::ErrorPage;
-use pico_core::node::{NodeConfig, SecurityLevel};
+use pico_core::node::{NodeConfig, Trial};
 use pico_core::quotas::Quota;
 use std::collections::BTreeMap;
 use std::mem;
@@ -94,8 +94,6 @@ pub struct Server {
     pub(crate) udp_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
     value_warnings: Vec<String>,
-    /// Whether the configuration has `security-level: 3`.
-    pub(crate) states_level_three: bool,
     /// A hash of each key's value, to detect changes of the configuration file.
     pub(crate) value_hashes: BTreeMap<&'static str, u64>,
     auth: Auth,
@@ -160,7 +158,7 @@ impl Server {
         }
         errors.finish()?;
         server.value_warnings = layers.warnings();
-        if layers.is_given(SECURITY_LEVEL_KEY) && !server.states_level_three {
+        if layers.is_given(SECURITY_LEVEL_KEY) && !server.node.has_level_three_rules {
             server.value_warnings.push(LOWER_LEVEL_MESSAGE.into());
         }
         server.value_hashes = KEYS.hash_values(&layers);
@@ -185,6 +183,18 @@ impl Server {
             usize::try_from(share.saturating_sub(RESERVED_FDS)).unwrap_or(usize::MAX).max(16);
         let limits = self.limits_mut();
         limits.connections = limits.connections.min(most);
+    }
+
+    /// Makes the node a trial server, unless its configuration has `security-level: 3`.
+    pub fn make_trial(&mut self) {
+        if !self.node.has_level_three_rules {
+            self.node.trial = Trial::Always;
+        }
+    }
+
+    /// Makes the proxy port accept the header with which a local balancer names remote clients.
+    pub const fn expect_local_balancer(&mut self) {
+        self.proxy_protocol.from_local_balancer = true;
     }
 
     /// Protects the loopback ports against DNS rebinding, by restricting the host names that they
@@ -254,11 +264,19 @@ impl Server {
             let opened = EndpointsFile::open(file, requires_tokens, broken_lists);
             self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
             if let Some(file) = &self.endpoints {
-                self.node.rules = Arc::new(file.rules());
+                self.node.rules = Arc::new(self.node.adapt_rules(&file.rules()));
             }
         }
         self.open_error_page(errors);
         self.open_trusted_proxies(errors);
+        // The node decides by the other conditions of a trial. It does not know of empty files.
+        if self.node.has_level_three_rules
+            || self.endpoints.is_some()
+            || self.trusted_proxies_file.is_some()
+            || self.state_dir.is_some()
+        {
+            self.node.trial = Trial::Never;
+        }
         self.open_login(errors);
         self.node.proxy_requires_certificate = bypasses::requires_certificate(&self.tls.proxy);
         if self.node.forward_client_cert && self.tls.proxy.client_ca.is_none() {
@@ -319,7 +337,6 @@ impl Default for Server {
             fixed_ports: Vec::new(),
             udp_ports: Vec::new(),
             value_warnings: Vec::new(),
-            states_level_three: false,
             value_hashes: BTreeMap::new(),
             auth: Auth::default(),
             raw_login: login::RawSettings::default(),
@@ -354,7 +371,6 @@ fn default_node_config(gossip_address: SocketAddr) -> NodeConfig {
     // The driver uses Noise, and `validate` requires cluster keys beyond loopback.
     node.gossip_port_is_secured = true;
     node.is_drain_delay_set = false;
-    node.security_level = SecurityLevel::Three;
     // `restrict_hosts` decides both, once the addresses are known.
     node.admin_hosts = None;
     node.check_gossip_host = false;
@@ -391,7 +407,7 @@ mod tests {
         for (level, is_three) in [("1", false), ("2", false), ("3", true)] {
             let file = format!("/level-{level}.yaml");
             let (server, _) = load(&file, &format!("security-level: {level}")).unwrap();
-            assert_eq!(server.states_level_three, is_three);
+            assert_eq!(server.node.has_level_three_rules, is_three);
             assert_eq!(server.value_warnings.is_empty(), is_three);
         }
         assert!(load("/level-4.yaml", "security-level: 4").is_err());

@@ -6,7 +6,6 @@ use super::ready::{ReadyQueue, Token};
 use super::udp::UdpPort;
 use crate::sys::clock::Clock;
 use crate::sys::thread::lock;
-use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::host::Recipient;
@@ -27,8 +26,6 @@ use std::task::Waker;
 pub struct Mailboxes<L> {
     slots: Arc<Vec<Mailbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
-    /// Receives the events of all state machines in a process.
-    event_sink: Option<Arc<Callback<Event>>>,
     /// Receives the messages for each [`Recipient`] that has no mailbox.
     dispatch: Option<Arc<Callback<L>>>,
     in_process_dialers: Arc<RwLock<Vec<Arc<Dialer>>>>,
@@ -67,17 +64,9 @@ impl<L> Mailboxes<L> {
         Self {
             slots: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
-            event_sink: None,
             dispatch: None,
             in_process_dialers: Arc::default(),
         }
-    }
-
-    /// Makes every driver that uses the returned handle, or a clone of it, pass its host's
-    /// [events](Event) to `sink`. The sink runs on the drivers' threads and must not block.
-    #[must_use]
-    pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { event_sink: Some(Arc::new(Callback(AssertUnwindSafe(Box::new(sink))))), ..self }
     }
 
     /// Makes the returned handle pass the messages for each [`Recipient`] other than the inspector
@@ -104,13 +93,6 @@ impl<L> Mailboxes<L> {
     pub(super) fn dial_in_process(&self, index: usize, peer: SocketAddr) -> DriverEnd {
         let dialers = self.in_process_dialers.read().unwrap_or_else(PoisonError::into_inner);
         dialers.get(index).map_or_else(|| DriverEnd::refused(peer), |dialer| dialer.dial(peer))
-    }
-
-    /// Passes an event to the sink, if there is one.
-    pub(super) fn report_event(&self, event: Event) {
-        if let Some(sink) = &self.event_sink {
-            (sink.0.0)(event);
-        }
     }
 
     /// Adds a connection balancer for workers that share their ports and may each hold
@@ -200,7 +182,6 @@ impl<L> Clone for Mailboxes<L> {
         Self {
             slots: Arc::clone(&self.slots),
             balancer: self.balancer.clone(),
-            event_sink: self.event_sink.clone(),
             dispatch: self.dispatch.clone(),
             in_process_dialers: Arc::clone(&self.in_process_dialers),
         }

@@ -155,9 +155,6 @@ impl<P: Platform, H: Host> Driver<P, H> {
         let now = self.clock.now();
         self.sockets.begin_turn(now, &self.host);
         let deadline = drive(&mut self.host, now, &mut self.sockets);
-        while let Some(event) = self.host.poll_event() {
-            self.sockets.messages.mailboxes.report_event(event);
-        }
         while let Some(change) = self.host.poll_port_change() {
             self.sockets.change_public_port(&self.host, change);
         }

@@ -234,7 +234,6 @@ fn load_agent_config(settings: &[(String, String)], tls: &SuppliedTls) -> Result
         return Err(Refusal("server must start with https:// to use TLS options".into()));
     }
     agent.options.log_requests = false;
-    agent.options.report_gateways = true;
     // Warn if an agent without a password shares a protected endpoint.
     agent.options.report_access = true;
     Ok(agent)

@@ -84,7 +84,10 @@ impl Error {
             DisconnectReason::Status(status) => kind_from_status(status),
             DisconnectReason::Reason(Reason::Unauthenticated) => ErrorKind::Unauthorized,
             DisconnectReason::Reason(Reason::Forbidden) => ErrorKind::Forbidden,
-            DisconnectReason::Reason(_) => ErrorKind::Unreachable,
+            DisconnectReason::Reason(_)
+            | DisconnectReason::LookupTimeout
+            | DisconnectReason::TlsTimeout
+            | DisconnectReason::HandshakeTimeout => ErrorKind::Unreachable,
         };
         let by_gateway =
             matches!(why, DisconnectReason::Fault(fault) if outage::is_gateway_denial(fault));

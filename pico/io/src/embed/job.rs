@@ -118,8 +118,7 @@ impl Job {
                 let own = inbox.clone();
                 let log_sink =
                     Arc::new(move |log_event| own.send(Input::Log(id, Box::new(log_event))));
-                let plan =
-                    Plan::new(*config, log_sink)?.with_events(|event| log::agent_event(&event));
+                let plan = Plan::new(*config, log_sink)?;
                 self.running = Some(Running::Tunnel(plan.mailboxes()));
                 let agent = plan.start::<P>()?;
                 Ok(Some(Box::pin(async move {

@@ -46,16 +46,19 @@ struct ExitGuard(Arc<Watch<Status>>, Result<(), Error>);
 
 impl Node {
     /// Binds the ports and starts a node. `settings` are configuration keys with their values, and
-    /// take precedence over `file`.
+    /// take precedence over `file`. A node of a local cluster is a trial server with any settings.
     pub async fn start<P: Platform>(
         file: Option<String>,
         settings: Vec<(String, String)>,
+        is_in_local_cluster: bool,
     ) -> Result<Self, Error> {
         let started = Arc::<Watch<Option<_>>>::default();
         let own = Arc::clone(&started);
         // Loading reads files and resolves names, which must not block the caller's executor.
         spawn("pico-start", move || {
-            let node = catch_unwind(|| Self::start_blocking::<P>(file.as_deref(), &settings));
+            let node = catch_unwind(|| {
+                Self::start_blocking::<P>(file.as_deref(), &settings, is_in_local_cluster)
+            });
             own.update(|started| *started = Some(node.unwrap_or_else(|_| Err(panic_error()))));
         })?;
         started.wait(Option::take).await
@@ -64,11 +67,15 @@ impl Node {
     fn start_blocking<P: Platform>(
         file: Option<&str>,
         settings: &[(String, String)],
+        is_in_local_cluster: bool,
     ) -> Result<Self, Error> {
         let loaded = Server::load(SERVER_KEYS.sources_with_overrides(file, settings)?, false);
         // The next node must see the file as it is then.
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;
+        if is_in_local_cluster {
+            server.make_trial();
+        }
         process::raise_macos_descriptors();
         if let Some(descriptors) = process::descriptor_limit() {
             server.fit_to_descriptor_limit(descriptors);
@@ -84,7 +91,7 @@ impl Node {
             log(log_event);
         });
         let (log_sink, fatal) = watch_fatal_events(log_sink, server.join_timeout);
-        let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
+        let plan = Plan::bind(server, log_sink)?;
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let addresses = [proxy?, upstream?, admin?, gossip?];

@@ -131,7 +131,7 @@ impl Protocol for Client {
         }
     }
 
-    fn room(&self) -> usize {
+    fn read_capacity(&self) -> usize {
         match self {
             Self::Http1(http) => http.read_capacity(),
             Self::Http2(http) => http.read_capacity(),

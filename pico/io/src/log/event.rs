@@ -1,39 +1,28 @@
 //! Converts the state machines' events ([`LogEvent`]) to `tracing` events.
 
 use super::Part;
-use super::outage::{describe_outage, describe_rejection, millis, mtu_hint};
-use pico_core::Reason;
-use pico_core::host::Port;
-use pico_core::log_event::{Departure, DisconnectReason, LogEvent, Request};
-use pico_core::routing::Target;
-use std::fmt::Display;
-use std::net::SocketAddr;
-use tracing::{error, field, info, warn};
-
-/// Logs an event with the name and the target of a port. `tracing` requires constant targets, so
-/// each port needs its own macro call.
-macro_rules! for_port {
-    ($level:ident, $port:expr, $($rest:tt)+) => {
-        match $port {
-            Port::Proxy => $level!(target: PROCESS, port = "proxy", $($rest)+),
-            Port::Upstream => $level!(target: UPSTREAM, port = "upstream", $($rest)+),
-            Port::Admin => $level!(target: PROCESS, port = "admin", $($rest)+),
-            Port::Gossip => $level!(target: CLUSTER, port = "gossip", $($rest)+),
-            Port::Redirect => $level!(target: PROCESS, port = "redirect", $($rest)+),
-        }
-    };
-}
+use super::event_lines::{
+    agent_refused, cluster_joined, describe_tunnel_close, endpoint_name, endpoint_rejected,
+    format_endpoints, format_target, link_lost, log_silence, log_takeover,
+    log_unmigrated_endpoints, node_departed, peer_refused, request_denied, request_event,
+    shortcut_changed, tls_failed, tunnel_down,
+};
+use super::outage::{describe_outage, millis, mtu_hint};
+use pico_core::log_event::{AgentState, ConnectionChange, HealthFailure, LogEvent};
+use pico_core::routing::EndpointId;
+use tracing::{error, info, warn};
 
 /// Logs an event. Fields are formatted only if the event's level is enabled.
+///
+/// An agent's warnings belong to the component `process` unless its status output includes them,
+/// because `tunnel` and `service` are silent by default beside that output.
+#[expect(clippy::too_many_lines, reason = "one arm for each event")]
 pub fn event(event: &LogEvent) {
     match event {
         LogEvent::Request(request) => request_event(request),
-        LogEvent::Registered { endpoint, peer } => {
-            info!(target: UPSTREAM, %endpoint, %peer, "upstream registered");
-        }
-        LogEvent::RegisteredBy { endpoint, peer, subject } => {
+        LogEvent::Registered { endpoint, peer, subject } => {
             // A string field is quoted, so the subject cannot imitate other fields.
-            let subject = subject.as_str();
+            let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
         LogEvent::Unregistered { endpoint, reason } => {
@@ -88,12 +77,12 @@ pub fn event(event: &LogEvent) {
         LogEvent::Revoked { what, name } => info!(target: PROCESS, what, name, "revoked"),
         LogEvent::NodeFound { node, addr } => info!(target: CLUSTER, %node, %addr, "node found"),
         LogEvent::NodeGone { node, why } => node_departed(node, *why),
-        LogEvent::Alone { seed, why } => {
+        LogEvent::SeedFailed { seed, why } => {
             let hint = "cannot join the cluster through this seed address; check cluster.join and \
                 that the gossip port is reachable over TCP and UDP";
             warn!(target: CLUSTER, %seed, %why, hint, "alone: no other node was found");
         }
-        LogEvent::Deserted => {
+        LogEvent::JoinFailed => {
             let hint = "exiting because the node could not join within cluster.join-timeout and \
                 cluster.abort-if-join-fails is set; check cluster.join";
             error!(target: CLUSTER, hint, "no node of cluster.join was found in time");
@@ -117,177 +106,263 @@ pub fn event(event: &LogEvent) {
         LogEvent::TlsFailed { port, peer, why, suppressed } => {
             tls_failed(*port, *peer, why, Some(*suppressed).filter(|count| *count > 0));
         }
-        LogEvent::Namesake { peer } => {
+        LogEvent::DuplicateNodeId { peer } => {
             let hint =
                 "exiting because of a duplicate node ID; give each node a unique cluster.node-id";
             error!(target: CLUSTER, %peer, hint, "another node has the same cluster.node-id");
         }
         LogEvent::Draining { calls } => info!(target: PROCESS, calls, "draining"),
         LogEvent::Drained { cut } => info!(target: PROCESS, cut, "drained"),
-    }
-}
+        LogEvent::NodeIdTakenOver { node, previous, successor } => {
+            log_takeover(node, *previous, *successor);
+        }
+        LogEvent::RevocationRemoved { what, name } => {
+            info!(target: PROCESS, what, name, "revocation removed");
+        }
+        LogEvent::Changed { role, actor, token_id, action, object, fields } => {
+            let changed = (!fields.is_empty()).then(|| fields.join(","));
+            info!(target: PROCESS, action, object, changed, role, actor, token_id, "audit");
+        }
+        LogEvent::MalformedRequest { peer, cause, header, suppressed } => {
+            let header = header.as_deref();
+            let suppressed = Some(*suppressed).filter(|count| *count > 0);
+            let hint = "the client's HTTP/2 stream was reset; correct the request in the client";
+            warn!(target: PROCESS, %peer, why = cause, header, suppressed, hint, "malformed request");
+        }
+        LogEvent::PortUnavailable { port, reason } => {
+            let hint =
+                "stop the program that uses the port, and give all nodes the same proxy.ports";
+            warn!(target: PROCESS, port, reason, hint, "cannot listen on a public port");
+        }
+        LogEvent::RevocationsNearlyFull { count, limit } => {
+            let hint = "revocations fail at the limit; use pico revoke remove for those whose tokens \
+            have expired";
+            warn!(target: PROCESS, count, limit, hint, "the revocation list is nearly full");
+        }
+        LogEvent::ClockSkew { node, seconds, reference } => {
+            let reference = reference.as_deref().unwrap_or("most nodes");
+            let hint =
+                "tokens and certificates depend on the time; synchronize the clocks with NTP";
+            warn!(target: CLUSTER, node, seconds_ahead = seconds, reference, hint, "clock skew");
+        }
+        LogEvent::RulesMissing { why } => {
+            let hint = "start all nodes in cluster.join, and open their gossip ports, or remove the \
+            entries of nodes that no longer exist; only the first node of a new cluster may start \
+            without cluster.join";
+            warn!(target: CLUSTER, why, hint, "waiting for the cluster's rules");
+        }
+        LogEvent::ClockSkewEnded { node } => {
+            info!(target: CLUSTER, node, "clock skew ended");
+        }
+        LogEvent::AgentStateChanged { endpoint, upstream, state } => {
+            let is_unhealthy = *state == AgentState::Unhealthy;
+            let state = state.name();
+            if is_unhealthy {
+                warn!(
+                    target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, state,
+                    "upstream state changed"
+                );
+            } else {
+                info!(
+                    target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, state,
+                    "upstream state changed"
+                );
+            }
+        }
+        LogEvent::TokenEnded { endpoint, peer, subject, revoked } => {
+            let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
+            if *revoked {
+                info!(
+                    target: UPSTREAM, endpoint = %endpoint_name(endpoint), %peer, subject,
+                    "tunnel closed: token revoked"
+                );
+            } else {
+                let hint = "give the agent a new token";
+                warn!(
+                    target: UPSTREAM, endpoint = %endpoint_name(endpoint), %peer, subject, hint,
+                    "tunnel closed: token expired"
+                );
+            }
+        }
+        LogEvent::HistoryFull { endpoint, suppressed } => {
+            let suppressed = Some(*suppressed).filter(|count| *count > 0);
+            let hint = "the subject with the most history loses its oldest offline endpoints";
+            warn!(target: PROCESS, %endpoint, suppressed, hint, "the history is full");
+        }
+        LogEvent::WebhookAbandoned { endpoint, id } => {
+            let hint = "the event is not retried any more; check webhook.url and its server";
+            warn!(target: PROCESS, %endpoint, id, hint, "webhook abandoned");
+        }
+        LogEvent::AwaitingAgents { endpoints, examples } => {
+            info!(
+                target: PROCESS, endpoints, examples = format_endpoints(examples),
+                "waiting for agents to move"
+            );
+        }
+        LogEvent::AgentsMoved { endpoints } => {
+            info!(target: PROCESS, endpoints, "agents moved");
+        }
+        LogEvent::AgentsStranded { endpoints, examples, cause } => {
+            log_unmigrated_endpoints(*endpoints, &format_endpoints(examples), *cause);
+        }
+        LogEvent::UpstreamEjected { endpoint, upstream, cause } => {
+            warn!(
+                target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, cause = cause.name(),
+                "upstream ejected"
+            );
+        }
+        LogEvent::UpstreamRestored { endpoint, upstream } => {
+            info!(target: UPSTREAM, endpoint = %endpoint_name(endpoint), upstream, "upstream restored");
+        }
+        LogEvent::SilenceChanged { endpoint, upstream, is_silent } => {
+            log_silence(endpoint.as_ref(), upstream, *is_silent);
+        }
+        LogEvent::LookupFailed { host, fault } => {
+            let hint = "the agent keeps using the last known addresses, and retries the lookup";
+            warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
+        }
+        LogEvent::TunnelStalled { endpoint, node } => {
+            info!(
+                target: TUNNEL, endpoint = %endpoint_name(endpoint), node,
+                "tunnel stalled"
+            );
+        }
+        LogEvent::ConnectionChanged { endpoint, client, change } => {
+            if *change == ConnectionChange::Suspended {
+                info!(target: TUNNEL, %endpoint, %client, "connection suspended");
+            } else if *change == ConnectionChange::Resumed {
+                info!(target: TUNNEL, %endpoint, %client, "connection resumed");
+            } else {
+                let hint = "the client has exited, or was unreachable for service.resume-for";
+                info!(target: TUNNEL, %endpoint, %client, hint, "connection expired");
+            }
+        }
+        LogEvent::AccessChanged { endpoint, service, access } => {
+            if access.standby {
+                let hint = "a protected agent, or another machine, serves the endpoint";
+                warn!(target: TUNNEL, %endpoint, service, hint, "listener on standby");
+            } else if access.shared
+                && access.restrictions.iter().any(|restriction| restriction.is_credential())
+            {
+                let hint = "another agent serves the endpoint; make sure that it is also protected";
+                warn!(target: TUNNEL, %endpoint, service, hint, "endpoint shared");
+            }
+        }
+        LogEvent::LinkExpired { endpoint, service } => {
+            let hint = "restart the agent for a new link, or raise service.access.link-lifetime";
+            warn!(target: TUNNEL, %endpoint, service, hint, "private link expired");
+        }
+        LogEvent::ServiceHealthy { endpoint, service, first: true } => {
+            info!(target: PROCESS, %endpoint, service, "service healthy");
+        }
+        LogEvent::ServiceHealthy { endpoint, service, .. } => {
+            // Log a recovery at the level of the failure, so that a log that has one has both.
+            warn!(target: PROCESS, %endpoint, service, "service healthy again");
+        }
+        LogEvent::ServiceMismatch { endpoint, service, mismatch, role } => {
+            // The agent's status output includes this event.
+            let code = mismatch.name();
+            let hint = super::mismatch::advice(*mismatch, service, *role);
+            warn!(target: SERVICE, %endpoint, service, code, hint, "service mismatch");
+        }
+        LogEvent::HealthCheckStopped { endpoint, service } => {
+            let hint = "MySQL and OpenSSH block hosts that connect without logging in; expose \
+            them with a TCP listener and, except on Linux, set its health-check to off";
+            warn!(target: PROCESS, %endpoint, service, hint, "health check stopped");
+        }
+        LogEvent::ServiceUnhealthy { endpoint, service, failure } => {
+            let reason = if let HealthFailure::Connection(fault) = failure {
+                super::outage::describe_service_error(service, *fault)
+            } else {
+                failure.to_string()
+            };
+            warn!(target: PROCESS, %endpoint, service, %reason, "service unhealthy");
+        }
 
-fn node_departed(node: &str, departure: Departure) {
-    match departure {
-        Departure::Dead => warn!(target: CLUSTER, %node, "node is dead"),
-        Departure::Left => info!(target: CLUSTER, %node, "node has left"),
-        Departure::Restarted => info!(target: CLUSTER, %node, "node has restarted"),
-    }
-}
-
-/// Logs that the node is ready, with a warning if it has not fully joined the cluster.
-fn cluster_joined(nodes: usize, complete: bool) {
-    if complete {
-        info!(target: CLUSTER, nodes, "ready");
-    } else if nodes == 1 {
-        let hint = "the node could not join within cluster.join-timeout, so it serves only its own \
-            tunnels and keeps trying; check cluster.join";
-        warn!(target: CLUSTER, nodes, hint, "ready, alone: no other node was found in time");
-    } else {
-        let hint = "the routing table is still incomplete, so requests for endpoints on other \
-            nodes may fail until it is synchronized";
-        warn!(
-            target: CLUSTER, nodes, hint,
-            "ready, but not all was learned that the other nodes serve"
-        );
-    }
-}
-
-/// Logs that the server permanently rejected an agent's endpoint.
-fn endpoint_rejected(endpoint: &str, service: &str, status: u16, code: &str) {
-    let why = describe_rejection(status, code, endpoint);
-    let hint = "the server rejected the endpoint permanently, so the agent does not reconnect";
-    error!(target: TUNNEL, %endpoint, %service, status, %code, why, hint, "refused for good");
-}
-
-/// Logs that a listener lost a tunnel or could not open an additional one.
-fn tunnel_down(event: &LogEvent) {
-    let LogEvent::TunnelDown { endpoint, service, node, server, why, retry } = event else {
-        return;
-    };
-    let why = describe_outage(*why, endpoint);
-    let retry_ms = millis(*retry);
-    if node.is_empty() {
-        let hint =
-            "cannot open an additional tunnel; the existing tunnel still serves the endpoint";
-        info!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, hint, "no other tunnel");
-    } else {
-        let hint = "lost a tunnel; another tunnel still serves the endpoint";
-        warn!(
-            target: TUNNEL, %endpoint, %service, %node, %server, why, retry_ms, hint,
-            "one tunnel less"
-        );
-    }
-}
-
-/// Logs that an agent was not allowed to register an endpoint.
-fn agent_refused(event: &LogEvent) {
-    let LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed } = event else {
-        return;
-    };
-    let suppressed = Some(*suppressed).filter(|count| *count > 0);
-    let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
-    let code = reason.codes().code;
-    let reason = describe_refusal(Port::Upstream, *reason);
-    warn!(
-        target: UPSTREAM,
-        port = "upstream", %endpoint, subject, %peer, code, reason, suppressed, "refused"
-    );
-}
-
-/// Logs that an endpoint rule denied a request.
-fn request_denied(event: &LogEvent) {
-    let LogEvent::Denied { endpoint, rule, client, reason, suppressed } = event else { return };
-    let suppressed = Some(*suppressed).filter(|count| *count > 0);
-    let code = reason.codes().code;
-    info!(
-        target: PROCESS,
-        %endpoint, %rule, %client, code, suppressed, "refused by a rule for endpoints"
-    );
-}
-
-/// Logs a refused peer under the log target that corresponds to the port.
-fn peer_refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
-    let code = reason.codes().code;
-    let reason = describe_refusal(port, reason);
-    for_port!(warn, port, %peer, code, reason, suppressed, "refused");
-}
-
-/// Describes why a tunnel closed. The text of a denial would suggest a missing token.
-fn describe_tunnel_close(reason: Reason) -> String {
-    if reason.is_denial() {
-        return "the tunnel's token is no longer accepted".into();
-    }
-    reason.to_string()
-}
-
-/// Describes why a port refused a peer. Only the proxy port supports passwords, so on other ports
-/// the text mentions only tokens.
-fn describe_refusal(port: Port, reason: Reason) -> String {
-    if reason == Reason::Unauthenticated && port != Port::Proxy {
-        return "a valid token is required".into();
-    }
-    reason.to_string()
-}
-
-/// Logs a TLS failure. The level is `info` because scanners cause such failures on any public port.
-pub(super) fn tls_failed(port: Port, peer: SocketAddr, why: &dyn Display, suppressed: Option<u64>) {
-    for_port!(info, port, %peer, %why, suppressed, "TLS failed");
-}
-
-fn request_event(request: &Request) {
-    let (refused_by, refused_key) =
-        pico_core::log_event::split_refusal(request.refused_by.as_deref());
-    info!(
-        target: REQUEST,
-        request_id = %request.id,
-        endpoint = %request.endpoint,
-        client = request.client.map(field::display),
-        subject = request.subject.as_deref(),
-        method = %request.method,
-        path = %request.path,
-        http = if request.http2 { 2 } else { 1 },
-        status = request.status,
-        code = request.reason.map(|reason| reason.codes().code),
-        refused_by,
-        refused_key,
-        bytes_in = request.bytes_in,
-        bytes_out = request.bytes_out,
-        first_ms = request.first.map(millis),
-        took_ms = millis(request.took),
-        upstream = request.upstream.map(|at| format_target(at, request.node.as_deref())),
-        "request"
-    );
-}
-
-/// Logs that the link to another node failed.
-fn link_lost(node: &str, why: DisconnectReason) {
-    let hint = if let DisconnectReason::Reason(reason) = why { mtu_hint(reason) } else { None };
-    warn!(target: CLUSTER, %node, why = describe_link_failure(why), hint, "link lost");
-}
-
-/// Describes why a link between two nodes failed.
-fn describe_link_failure(why: DisconnectReason) -> String {
-    match why {
-        DisconnectReason::Status(status) => format!("the peer returned {status}"),
-        DisconnectReason::Reason(reason) => reason.to_string(),
-        DisconnectReason::Fault(_) => describe_outage(why, ""),
-    }
-}
-
-/// Formats a request's target as the status API does: a tunnel by its ID, and a node by its name
-/// or, if the node is gone, by its instance ID.
-pub(super) fn format_target(target: Target, node: Option<&str>) -> String {
-    match (target, node) {
-        (Target::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),
-        (Target::Node(_), Some(name)) => format!("node {name}"),
-        (Target::Node(instance), None) => format!("node {:016x}", instance.0),
+        LogEvent::ShortcutOpened { shortcut, is_agent } => {
+            shortcut_changed(shortcut, None, *is_agent)
+        }
+        LogEvent::ShortcutClosed { shortcut, reason, is_agent } => {
+            shortcut_changed(shortcut, Some(*reason), *is_agent);
+        }
+        LogEvent::LimitReached { limit, endpoint, suppressed } => {
+            let suppressed = Some(*suppressed).filter(|count| *count > 0);
+            let endpoint = endpoint.as_ref().map(EndpointId::as_str);
+            warn!(
+                target: PROCESS,
+                limit = limit.key(), endpoint, why = limit.effect(), suppressed,
+                hint = limit.remedy(), "limit reached"
+            );
+        }
+        LogEvent::ForwardedRequestFailed { id, endpoint, peer, status, reason, tunnel } => {
+            info!(
+                target: REQUEST,
+                request_id = %id,
+                %endpoint,
+                %peer,
+                status,
+                code = reason.map(|reason| reason.codes().code),
+                upstream = tunnel.map(|target| format_target(target, None)),
+                "forwarded request failed"
+            );
+        }
+        LogEvent::ProcessPaused { duration } => {
+            let hint = "the usual causes are a suspended VM or container, swapping, a lack of CPU \
+                time and a stopped process; timeouts and lost connections now result from the pause";
+            warn!(target: PROCESS, seconds = duration.as_secs(), hint, "the process was paused");
+        }
+        LogEvent::StorageStalled => {
+            let hint = "changes time out until the write ends; check the disk of state-dir";
+            warn!(target: PROCESS, hint, "saving the state hangs");
+        }
+        LogEvent::SuspendedAgentRefused { endpoint, peer, suppressed } => {
+            let suppressed = Some(*suppressed).filter(|count| *count > 0);
+            let code = "tenant_suspended";
+            let reason = "the endpoint's tenant is suspended";
+            warn!(
+                target: UPSTREAM,
+                port = "upstream", %endpoint, %peer, code, reason, suppressed, "refused"
+            );
+        }
+        LogEvent::UsageFull => {
+            let hint = "delete unused tenants; new usage is lost if this node stops before then";
+            warn!(target: PROCESS, hint, "usage storage is full");
+        }
+        LogEvent::AudiencesChanged { changes, total, is_major } => {
+            let changes = changes.join("; ");
+            if *is_major {
+                warn!(target: PROCESS, changes, total, "the endpoints file has changed access");
+            } else {
+                info!(target: PROCESS, changes, total, "the endpoints file has changed access");
+            }
+        }
+        LogEvent::UntrustedProxy { endpoint, proxy } => {
+            let hint = "all of its clients pass; add it to proxy.trusted-proxies";
+            warn!(
+                target: PROCESS, %endpoint, %proxy, hint, "an allowlist admits an untrusted proxy"
+            );
+        }
+        LogEvent::EndpointClosed { endpoint, is_undeclared } => {
+            let hint = if *is_undeclared {
+                "it is neither public nor protected; start the agent with --public or a \
+                    protection, or give the endpoint a rule"
+            } else {
+                "pico explain ENDPOINT shows the cause"
+            };
+            warn!(target: PROCESS, %endpoint, hint, "endpoint closed");
+        }
+        LogEvent::OutdatedNodeRefused { node, addr } => {
+            let hint = "upgrade that node; a rolling upgrade must first reach 0.1.6 on all nodes";
+            error!(target: CLUSTER, %node, %addr, hint, "refused a node older than 0.1.6");
+        }
+        // Only the agent's status output shows these events.
+        LogEvent::LinkChanged { .. } | LogEvent::ServiceReachable { .. } => {}
     }
 }
 
 pub(super) const REQUEST: &str = Part::Request.name();
 pub(super) const UPSTREAM: &str = Part::Upstream.name();
 pub(super) const CLUSTER: &str = Part::Cluster.name();
-const TUNNEL: &str = Part::Tunnel.name();
+pub(super) const TUNNEL: &str = Part::Tunnel.name();
 const SERVICE: &str = Part::Service.name();
 pub(super) const PROCESS: &str = Part::Process.name();

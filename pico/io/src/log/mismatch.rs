@@ -1,6 +1,6 @@
 //! Explains how to correct a listener whose settings do not suit its service.
 
-use pico_core::event::{Mismatch, ServiceRole};
+use pico_core::log_event::{Mismatch, ServiceRole};
 
 /// Returns the likely cause of a mismatch and the remedy, as one line. `service` is the service's
 /// name in events, which has a scheme only with TLS.
@@ -18,7 +18,7 @@ pub fn advice(mismatch: Mismatch, service: &str, role: ServiceRole) -> String {
                 "--service.{key} {value}, and ,{key}={default} to each route that needs the \
                  public name"
             ),
-            ServiceRole::Only | _ => format!("--service.{key} {value}"),
+            ServiceRole::Only => format!("--service.{key} {value}"),
         };
         format!("the service rejects the public host name; add {setting}")
     };
@@ -52,6 +52,5 @@ pub fn advice(mismatch: Mismatch, service: &str, role: ServiceRole) -> String {
             --service.tls.server-name NAME, or for development \
             --service.tls.insecure-skip-verify=true"
             .into(),
-        _ => "check the listener's settings".into(),
     }
 }

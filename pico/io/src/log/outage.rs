@@ -7,24 +7,22 @@ use pico_core::host::Fault;
 use pico_core::internal::agent::describe_unix_socket_fault;
 use pico_core::internal::agent::{DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE};
 use pico_core::internal::tcp;
-use pico_core::log_event::{
-    DisconnectReason, HANDSHAKE_TIMEOUT, LOOKUP_TIMEOUT, ProxyError, TLS_TIMEOUT, TlsError,
-};
+use pico_core::log_event::{DisconnectReason, ProxyError, TlsError};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Describes why a tunnel for `endpoint` is down.
 pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
     match why {
-        LOOKUP_TIMEOUT => "the DNS lookup timed out; check this machine's name server".into(),
+        DisconnectReason::LookupTimeout => "the DNS lookup timed out; check this machine's name server".into(),
         DisconnectReason::Fault(Fault::TimedOut) => "the connection timed out".into(),
         // TCP connects with small packets, but a TLS handshake needs large ones.
-        TLS_TIMEOUT => {
+        DisconnectReason::TlsTimeout => {
             "TCP connected, but the handshake of TLS or the proxy timed out; the server \
             may be frozen, or the network path may drop large packets (MTU)"
                 .into()
         }
-        HANDSHAKE_TIMEOUT => {
+        DisconnectReason::HandshakeTimeout => {
             "connected, but the server did not answer the WebSocket handshake in time".into()
         }
         DisconnectReason::Fault(fault @ Fault::Tls(TlsError::WrongName))
@@ -189,8 +187,12 @@ mod tests {
     fn mtu_hint_appears_only_if_small_packets_have_passed() {
         let has_hint = |why| describe_outage(why, "web").contains("MTU");
         assert!(has_hint(DisconnectReason::Reason(Reason::HeartbeatTimeout)));
-        assert!(has_hint(TLS_TIMEOUT));
-        let others = [DisconnectReason::Fault(Fault::TimedOut), LOOKUP_TIMEOUT, HANDSHAKE_TIMEOUT];
+        assert!(has_hint(DisconnectReason::TlsTimeout));
+        let others = [
+            DisconnectReason::Fault(Fault::TimedOut),
+            DisconnectReason::LookupTimeout,
+            DisconnectReason::HandshakeTimeout,
+        ];
         assert!(!others.into_iter().any(has_hint));
         assert!(
             !has_hint(DisconnectReason::Fault(Fault::Refused))

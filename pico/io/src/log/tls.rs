@@ -1,6 +1,7 @@
 //! Logs the exact reason and the remedy for failed TLS handshakes.
 
-use super::event::{PROCESS, tls_failed};
+use super::event::PROCESS;
+use super::event_lines::tls_failed;
 use crate::sys::clock::Clock;
 use crate::sys::thread::lock;
 use pico_core::host::Port;

@@ -15,7 +15,6 @@ use crate::sys::platform::Platform;
 use crate::transport::stream::TransportFactory;
 use pico_core::Seed;
 use pico_core::agent::{AgentMachine as Machine, Message};
-use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use std::cell::Cell;
@@ -66,13 +65,6 @@ impl Plan {
             reload: None,
             folders,
         })
-    }
-
-    /// Passes the agent's [events](Event) to `sink`, which runs on the worker threads and must not
-    /// block. Without a sink, events are discarded.
-    #[must_use]
-    pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { mailboxes: self.mailboxes.with_events(sink), ..self }
     }
 
     /// Makes the agent apply the changes of its configuration file.

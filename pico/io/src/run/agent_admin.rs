@@ -13,7 +13,7 @@ use crate::sys::platform::Platform;
 use pico_core::agent::Message;
 use pico_core::host::{Address, Port};
 use pico_core::internal::agent::{AdminOptions, AdminPort};
-use pico_core::server::status::BuildInfo;
+use pico_core::internal::status::BuildInfo;
 use std::net::TcpListener;
 use std::{io, mem};
 

@@ -83,9 +83,9 @@ mod tests {
         let [one, two, refused] = [(); 3].map(|()| all.next().unwrap());
         drop(refused);
         assert_eq!(take(), []);
-        one(LogEvent::Deserted);
+        one(LogEvent::JoinFailed);
         one(LogEvent::Draining { calls: 1 });
-        assert_eq!(take(), [LogEvent::Deserted]);
+        assert_eq!(take(), [LogEvent::JoinFailed]);
         two(LogEvent::Draining { calls: 2 });
         assert_eq!(take(), [LogEvent::Draining { calls: 3 }]);
         one(LogEvent::Drained { cut: 1 });

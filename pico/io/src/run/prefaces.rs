@@ -2,10 +2,11 @@
 
 use crate::transport::stream::TransportFactory;
 use crate::transport::stream::preface::{
-    FixedEndpoint, Passthrough, Preface, ProxyHeader, ProxyProtocol,
+    FixedEndpoint, LocalAddress, Passthrough, Preface, ProxyHeader, ProxyProtocol,
+    RemoteClientHeader,
 };
 use pico_core::host::Port;
-use pico_core::node::NodeConfig;
+use pico_core::node::{NodeConfig, Trial};
 use pico_core::routing::EndpointId;
 use std::sync::Arc;
 
@@ -31,6 +32,12 @@ pub fn install(
         if enabled {
             transports = transports.with_preface(port, header(name), connections);
         }
+    }
+    if proxy_protocol.from_local_balancer && !proxy_protocol.proxy {
+        transports =
+            transports.with_preface(Port::Proxy, Arc::new(RemoteClientHeader), connections);
+    } else if config.trial == Trial::IfUnconfigured && config.is_trial() {
+        transports = transports.with_preface(Port::Proxy, Arc::new(LocalAddress), connections);
     }
     // Some load balancers also send the header in their checks of `/ready`.
     if proxy_protocol.proxy || proxy_protocol.upstream || fixed_ports.iter().any(|port| port.1) {

@@ -21,7 +21,6 @@ use crate::transport::stream::TransportFactory;
 use crate::transport::stream::preface::Passthrough;
 use crate::{admin, log, login};
 use pico_core::Seed;
-use pico_core::event::Event;
 use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
@@ -209,13 +208,6 @@ impl Plan {
         Ok(())
     }
 
-    /// Passes the node's [events](Event) to `sink`, which runs on the worker threads and must not
-    /// block. Without a sink, events are discarded.
-    #[must_use]
-    pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { mailboxes: self.mailboxes.with_events(sink), ..self }
-    }
-
     /// Makes the node report the changes of its configuration file.
     #[must_use]
     pub fn with_config_monitor(self, config_monitor: Option<ConfigMonitor>) -> Self {
@@ -301,9 +293,9 @@ impl Plan {
         let verifier = self.start_verifier::<P>()?;
         let files = Arc::clone(&config.certificate_files);
         let is_detected = self.server.gossip_advertised.is_none() && !config.seeds.is_empty();
-        if let Some(gossip) = config.gossip.as_ref().filter(|_| is_detected) {
+        if is_detected {
             super::seed_route::check(
-                gossip.addr.ip(),
+                config.gossip.addr.ip(),
                 config.seeds.clone(),
                 self.mailboxes.clone(),
             )?;
@@ -360,7 +352,7 @@ impl Plan {
     /// Returns the configuration of the node's state machines, without its storage and invites.
     pub fn node_config(&self) -> NodeConfig {
         let mut config = self.server.node.clone();
-        config.gossip = Some(self.gossip_settings.clone());
+        config.gossip = self.gossip_settings.clone();
         config.acme = self.acme.is_some();
         config.certificate_files =
             Arc::new(node_files::certificate_file_rows(&self.server.tls_ports));
@@ -480,7 +472,7 @@ fn gossip_settings(server: &Server, bound: SocketAddr) -> Result<gossip::Setting
     let mut gossip = gossip::Settings::new(id, server.node.instance_id, addr, generation);
     gossip.cluster.clone_from(&server.cluster_name);
     gossip.keys = server.keyring.clone();
-    gossip.pace.catch_up = server.join_timeout;
+    gossip.timing.catch_up = server.join_timeout;
     Ok(gossip)
 }
 
@@ -493,11 +485,11 @@ pub fn watch_fatal_events(
     let end = Arc::new(OnceLock::new());
     let seen = Arc::clone(&end);
     let watching: LogSink = Arc::new(move |event| {
-        if let LogEvent::Namesake { .. } = event {
+        if let LogEvent::DuplicateNodeId { .. } = event {
             let why = "exiting because a newer node in the cluster has the same cluster.node-id; \
                        give each node a unique ID";
             seen.get_or_init(|| why.into());
-        } else if let LogEvent::Deserted = event {
+        } else if let LogEvent::JoinFailed = event {
             let why = "cluster.abort-if-join-fails: no node in cluster.join was found within";
             seen.get_or_init(|| {
                 format!("{why} {join_timeout:?}; check the addresses, firewall and cluster keys")

@@ -19,7 +19,7 @@ use super::{Action, Cause, millis};
 use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::routing::{EndpointId, TenantFilter};
 use blake2::{Blake2s256, Digest as _};
 use queue::Queue;
@@ -179,7 +179,7 @@ impl Webhook {
             if watch.failures >= ATTEMPTS_MAX {
                 let endpoint = endpoint.clone();
                 let id = notice.event_id();
-                cx.actions.push_back(Action::Event(Event::WebhookAbandoned { endpoint, id }));
+                cx.actions.push_back(Action::Log(LogEvent::WebhookAbandoned { endpoint, id }));
                 progress = Some(DeliveryState::Done);
                 watch.failures = 0;
             } else if watch.failures > 0 {

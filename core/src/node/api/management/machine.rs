@@ -15,8 +15,8 @@ use crate::cluster::management::{
     Credential, Entry, Index, Registry, credential_prefix, grants, owning_tenant,
 };
 use crate::cluster::records::{self, Kind, Record};
-use crate::interface::event::Event;
 use crate::interface::host::Port;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::{Request, RequestId, Response};
 use crate::node::api::audience::EffectiveAccess;
 use crate::node::api::domains::{Checker, DomainLookup, DomainRecords};
@@ -82,7 +82,7 @@ pub(in crate::node) struct Context<'a> {
 pub(in crate::node) enum Action {
     Respond(RequestId, Response),
     Advertise(ObjectSupport),
-    Event(Event),
+    Log(LogEvent),
 }
 
 impl Management {
@@ -214,8 +214,8 @@ impl Management {
         let record = audit::append(records, self.writer_id, &change);
         let AuditEntry { role, actor, token_id, action, object, fields, .. } = change;
         let role = role.name().into();
-        let event = Event::Changed { role, actor, token_id, action, object, fields };
-        self.actions.push_back(Action::Event(event));
+        let event = LogEvent::Changed { role, actor, token_id, action, object, fields };
+        self.actions.push_back(Action::Log(event));
         record
     }
 

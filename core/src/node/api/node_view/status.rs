@@ -152,7 +152,7 @@ impl NodeView<'_> {
 
     fn peer_row(&self, view: View<'_>) -> NodeEntry {
         let View { member, since, rtt } = view;
-        let program = member.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM);
+        let program = member.metadata.iter().find(|(key, _)| *key == METADATA_PROGRAM);
         let directory = self.cluster.gossip.directory(member.boot);
         NodeEntry {
             id: member.id.as_str().into(),
@@ -225,7 +225,7 @@ impl NodeView<'_> {
                     let Some(peer) = self.cluster.peers.get(&instance) else { continue };
                     targets.push(TargetEntry {
                         node: peer.id.clone(),
-                        health: peer.standing,
+                        health: peer.health,
                         is_local: false,
                         upstreams,
                         avoided,

@@ -6,7 +6,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
-use crate::interface::log_event::split_refusal;
 use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
 use crate::node::api::node_view::NodeView;
 use crate::node::model::roster::Absence;
@@ -150,7 +149,7 @@ impl Request {
             }
         };
         let protocol = trace.endpoint.as_ref().map_or(Protocol::Http, |key| key.protocol);
-        let (refused_by, refused_key) = split_refusal(trace.refused_by.as_deref());
+        let refuser = trace.refused_by.as_ref();
         Self {
             id: trace.id.clone(),
             node: cx.node_name.into(),
@@ -166,8 +165,8 @@ impl Request {
             cause: diagnosis.cause.into(),
             diagnosis: diagnosis.text,
             remedy: diagnosis.remedy.into(),
-            refused_by: refused_by.map(Into::into),
-            refused_key: refused_key.map(Into::into),
+            refused_by: refuser.map(|refuser| refuser.name.clone()),
+            refused_key: refuser.and_then(|refuser| refuser.key).map(Into::into),
             upload_ms: millis(trace.uploaded_at - trace.started_at),
             response_ms: trace.responded_at.map(|at| millis(at - trace.started_at)),
             total_ms: millis(trace.ended_at - trace.started_at),

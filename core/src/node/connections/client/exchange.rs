@@ -251,7 +251,7 @@ impl Exchange {
         let sample = call.sample_end(now, client.admission.config.sampling());
         client.actions.push_back(Action::RequestEnded(outcome, sample));
         if client.config.log_requests {
-            let request = call.record.into_log_event(now, client.config.log_refused_keys);
+            let request = call.record.into_log_event(now);
             client.actions.push_back(Action::log(LogEvent::Request(request)));
         }
     }

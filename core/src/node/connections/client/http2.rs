@@ -12,8 +12,8 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::interface::event;
 use crate::interface::host::{Event, Port};
+use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::admit::Admission;
 use crate::node::connections::check::Decision;
@@ -166,7 +166,7 @@ impl Http2Connection {
             new_exchange(stream).record_malformed_reset(&mut self.client, method, path);
         }
         let peer = self.client.peer;
-        let event = event::Event::MalformedRequest { peer, cause, header, suppressed: 0 };
+        let event = LogEvent::MalformedRequest { peer, cause, header, suppressed: 0 };
         self.client.actions.push_back(Action::LogMalformed(Box::new(event)));
     }
 

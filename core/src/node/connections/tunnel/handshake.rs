@@ -13,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::gossip::CONSULT_MAX;
+use crate::cluster::gossip::SYNC_BYTES_MAX;
 use crate::interface::host;
 use crate::node::connections::admit::PeerQuery;
 use crate::node::connections::connection::Inactivity;
@@ -142,7 +142,7 @@ impl ServerHandshake {
             return Some(query);
         }
         self.query = Some(Box::new((query, BytesMut::new())));
-        self.http.handle(now, http1::Input::Credit(CONSULT_MAX));
+        self.http.handle(now, http1::Input::Credit(SYNC_BYTES_MAX));
         None
     }
 
@@ -151,7 +151,7 @@ impl ServerHandshake {
         let (_, query) = self.query.as_deref_mut()?;
         query.extend_from_slice(bytes);
         // The body has reached the size limit and is still incomplete, so the query is too large.
-        if query.len() >= CONSULT_MAX && !end {
+        if query.len() >= SYNC_BYTES_MAX && !end {
             self.query = None;
             return Some(Event::Malformed(Reason::BadRequest));
         }

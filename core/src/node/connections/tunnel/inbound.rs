@@ -12,7 +12,6 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::{Instant, Monotonic};
-use crate::interface::event;
 use crate::interface::host::{Event, Port};
 use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
@@ -442,8 +441,7 @@ impl InboundLink {
         }
         let Record { id, endpoint, status, target: tunnel, .. } = record;
         let peer = self.peer;
-        let event =
-            event::Event::ForwardedRequestFailed { id, endpoint, peer, status, reason, tunnel };
+        let event = LogEvent::ForwardedRequestFailed { id, endpoint, peer, status, reason, tunnel };
         self.actions.push_back(Action::Report(Box::new(event)));
     }
 

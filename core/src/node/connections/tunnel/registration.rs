@@ -129,12 +129,7 @@ impl Registration {
     /// Returns the event to log when the tunnel starts serving.
     pub(super) fn serving_log_event(&self, peer: SocketAddr) -> LogEvent {
         let endpoint = self.key.id.to_string();
-        let subject = self.subject();
-        if subject.is_empty() {
-            LogEvent::Registered { endpoint, peer }
-        } else {
-            LogEvent::RegisteredBy { endpoint, peer, subject: subject.into() }
-        }
+        LogEvent::Registered { endpoint, peer, subject: self.subject().into() }
     }
 }
 

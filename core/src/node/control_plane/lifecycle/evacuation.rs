@@ -9,7 +9,7 @@ use super::move_pacer::MovePacer;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::event::{Event, StrandedCause};
+use crate::interface::log_event::{LogEvent, StrandedCause};
 use crate::node::control_plane::routing::TunnelCounts;
 use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes};
 
@@ -75,8 +75,8 @@ impl Evacuation {
 
     /// Handles a change of the cluster's members.
     pub(super) fn set_peers(&mut self, now: Instant, routes: &Routes, peers: &Peers) {
-        self.has_destination = peers.values().any(|peer| peer.standing != PeerHealth::Leaving);
-        let alive = peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
+        self.has_destination = peers.values().any(|peer| peer.health != PeerHealth::Leaving);
+        let alive = peers.iter().filter(|(_, peer)| peer.health == PeerHealth::Alive);
         let alive: BTreeSet<_> = alive.map(|(instance, _)| *instance).collect();
         if alive != self.live_peers {
             self.live_peers = alive;
@@ -166,7 +166,7 @@ impl Evacuation {
             self.last_logged_at = Some(now);
             let endpoints = self.dependent_endpoints.len();
             let examples = self.sample_endpoints();
-            out.push_back(Action::Event(Event::AwaitingAgents { endpoints, examples }));
+            out.push_back(Action::Log(LogEvent::AwaitingAgents { endpoints, examples }));
         }
         self.next_check =
             self.last_logged_at.filter(|_| waits).map(|logged| until.min(logged + LOG_INTERVAL));
@@ -177,14 +177,14 @@ impl Evacuation {
     }
 
     /// Returns the outcome when the node closes its tunnels, unless the node has never waited.
-    pub(super) fn outcome(&self) -> Option<Event> {
+    pub(super) fn outcome(&self) -> Option<LogEvent> {
         self.last_logged_at?;
         Some(if self.dependent_endpoints.is_empty() {
-            Event::AgentsMoved { endpoints: self.moved_count }
+            LogEvent::AgentsMoved { endpoints: self.moved_count }
         } else {
             let endpoints = self.dependent_endpoints.len();
             let examples = self.sample_endpoints();
-            Event::AgentsStranded { endpoints, examples, cause: self.give_up_deadline().1 }
+            LogEvent::AgentsStranded { endpoints, examples, cause: self.give_up_deadline().1 }
         })
     }
 

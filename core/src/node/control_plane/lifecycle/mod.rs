@@ -14,7 +14,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::{Instant, SHORT_REQUEST};
 use crate::basics::varint::to_usize;
 use crate::cluster::{gossip, history};
-use crate::interface::event::Event;
 use crate::interface::log_event::LogEvent;
 use crate::node::api::node_view::Readiness;
 use crate::node::message::{Activity, ToWorker};
@@ -45,7 +44,6 @@ pub(super) enum Action {
     Send(WorkerId, ToWorker),
     Broadcast(ToWorker),
     Log(LogEvent),
-    Event(Event),
     History(history::Input),
     Gossip(gossip::Input),
     /// Push the latest usage to other nodes, leave the cluster, and call [`Lifecycle::on_left`].
@@ -247,7 +245,7 @@ impl Lifecycle {
             return;
         }
         if let Some(outcome) = self.stage.evacuation().and_then(|evacuation| evacuation.outcome()) {
-            self.actions.push_back(Action::Event(outcome));
+            self.actions.push_back(Action::Log(outcome));
         }
         self.stage = Stage::Closing {
             unreported_workers: self.config.workers,
@@ -409,7 +407,7 @@ impl Lifecycle {
 impl Context<'_> {
     /// Returns whether no other node can take over if this node stops.
     fn is_last_node(&self) -> bool {
-        self.peers.values().all(|peer| peer.standing == PeerHealth::Leaving)
+        self.peers.values().all(|peer| peer.health == PeerHealth::Leaving)
     }
 }
 
@@ -440,7 +438,7 @@ mod tests {
     }
 
     fn one_peer() -> Peers {
-        let peer = Peer { id: "b".into(), addr: address(2), standing: PeerHealth::Alive };
+        let peer = Peer { id: "b".into(), addr: address(2), health: PeerHealth::Alive };
         [(InstanceId(2), peer)].into()
     }
 

@@ -85,7 +85,7 @@ impl Membership {
     pub(super) fn on_initial_sync_done(&mut self, complete: bool) -> Event {
         if self.abort_if_join_fails && self.peers.is_empty() && !self.seeds.is_empty() {
             let why = self.seeds.failure_log_events(self.gossip.me().addr).into_iter();
-            self.actions.extend(why.chain([LogEvent::Deserted]).map(Action::Note));
+            self.actions.extend(why.chain([LogEvent::JoinFailed]).map(Action::Note));
             return Event::JoinFailed;
         }
         if self.join_log == JoinLogCondition::Sync {

@@ -112,8 +112,8 @@ impl Membership {
     pub(super) fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
         let gossip = config.gossip.clone();
         let limits = Arc::clone(&config.limits);
-        let sync_timeout = gossip.pace.consult;
-        let join_deadline = now + gossip.pace.catch_up;
+        let sync_timeout = gossip.timing.sync_timeout;
+        let join_deadline = now + gossip.timing.catch_up;
         let mut gossip = Gossip::new(now, gossip, seed);
         // Without seeds, gossip is ready at once. A former single server adds its seeds afterward.
         if config.seeds.is_empty() || config.starts_single() {
@@ -334,7 +334,7 @@ impl Membership {
                     self.log(LogEvent::Untrusted { peer, why, suppressed: 0 });
                 }
                 gossip::Action::Namesake(peer) => {
-                    self.log(LogEvent::Namesake { peer });
+                    self.log(LogEvent::DuplicateNodeId { peer });
                     events.push(Event::DuplicateId);
                 }
                 gossip::Action::Left => events.push(Event::Left),
@@ -373,7 +373,7 @@ impl Membership {
     fn on_member_changed(&mut self, member: &gossip::Member, known: bool) {
         let id = || String::from(member.id.as_str());
         self.seeds.record_member(member.addr);
-        let standing = match member.state {
+        let health = match member.state {
             State::Alive => PeerHealth::Alive,
             State::Leaving => PeerHealth::Leaving,
             State::Suspect => PeerHealth::Suspect,
@@ -394,7 +394,7 @@ impl Membership {
         if !known {
             self.log(LogEvent::NodeFound { node: id(), addr: member.addr });
         }
-        self.peers.insert(member.boot, Peer { id: id(), addr: member.addr, standing });
+        self.peers.insert(member.boot, Peer { id: id(), addr: member.addr, health });
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

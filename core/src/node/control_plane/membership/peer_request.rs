@@ -7,7 +7,7 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::gossip::CONSULT_MAX;
+use crate::cluster::gossip::SYNC_BYTES_MAX;
 use crate::cluster::records::WriteLockRequest;
 use crate::interface::host::{Action, Fault, Interest};
 use crate::interface::log_event::JoinError;
@@ -111,7 +111,7 @@ impl PeerRequest {
                 http.handle(now, client::Input::Request { head, end: false, upgrade: false });
                 let bytes = BytesMut::from(&query[..]);
                 http.handle(now, client::Input::Data { bytes, end: true });
-                CONSULT_MAX
+                SYNC_BYTES_MAX
             }
             Purpose::Status(.., target) | Purpose::QueryPart(.., target) => {
                 let head = RequestHead::new(Method::GET, target.as_bytes(), fields);

@@ -284,7 +284,7 @@ impl Seeds {
         self.next_warning = Some((now + pause, pause));
         let mut log_events = self.failure_log_events(me);
         log_events
-            .retain(|event| !matches!(event, LogEvent::Alone { why: JoinError::Oneself, .. }));
+            .retain(|event| !matches!(event, LogEvent::SeedFailed { why: JoinError::Oneself, .. }));
         log_events
     }
 
@@ -295,7 +295,7 @@ impl Seeds {
 
     /// Returns one log event per seed that explains why no node was found there.
     pub(super) fn failure_log_events(&self, me: SocketAddr) -> Vec<LogEvent> {
-        self.failures(me).map(|(seed, why)| LogEvent::Alone { seed, why }).collect()
+        self.failures(me).map(|(seed, why)| LogEvent::SeedFailed { seed, why }).collect()
     }
 
     /// Iterates over the entries of `cluster.join`, each with the reason why joining it failed.

@@ -102,7 +102,7 @@ impl Membership {
 
     /// Returns whether a node is live, and nothing suggests that a request to it would time out.
     fn is_responsive(&self, node: InstanceId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.standing != PeerHealth::Suspect)
+        self.peers.get(&node).is_some_and(|peer| peer.health != PeerHealth::Suspect)
             && self.reachability.unreachable_since(node).is_none()
     }
 

@@ -11,7 +11,6 @@ use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
-use crate::interface::event::Event;
 use crate::interface::host::Port;
 use crate::interface::log_event::LogEvent;
 use crate::routing::EndpointId;
@@ -56,7 +55,6 @@ pub(super) enum Action {
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     Log(LogEvent),
-    Event(Event),
 }
 
 impl Revocations {
@@ -153,7 +151,7 @@ impl Revocations {
             self.publish(revocation);
             let what = revocation.of.name();
             let name = revocation.name.text();
-            self.actions.push_back(Action::Event(Event::RevocationRemoved { what, name }));
+            self.actions.push_back(Action::Log(LogEvent::RevocationRemoved { what, name }));
         }
     }
 
@@ -176,7 +174,7 @@ impl Revocations {
         if count >= CAPACITY_WARNING_THRESHOLD
             && !core::mem::replace(&mut self.capacity_warning_logged, true)
         {
-            self.actions.push_back(Action::Event(Event::RevocationsNearlyFull { count, limit }));
+            self.actions.push_back(Action::Log(LogEvent::RevocationsNearlyFull { count, limit }));
         }
     }
 }

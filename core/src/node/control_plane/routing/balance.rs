@@ -136,7 +136,7 @@ impl Rebalancer {
     /// cancels the checks otherwise.
     pub(super) fn schedule_check(&mut self, now: Instant) {
         let Some(threshold) = self.settings.threshold_permille else { return };
-        let can = self.local_upstreams >= self.settings.least && threshold > 0;
+        let can = self.local_upstreams >= self.settings.min_upstreams && threshold > 0;
         self.next_check = can.then(|| self.next_check.unwrap_or(now + CHECK_INTERVAL));
     }
 
@@ -163,8 +163,8 @@ impl Rebalancer {
         // only the deficit that two nodes at the threshold cause, however many nodes there are.
         let starved = held.into_iter().filter(|held| nodes > 3 && held + 2 * margin < fair_share);
         let starved = starved.reduce(|sum, held| sum + held);
-        let most =
-            (fair_share + if starved.is_some() { 0 } else { margin }).max(self.settings.least);
+        let most = (fair_share + if starved.is_some() { 0 } else { margin })
+            .max(self.settings.min_upstreams);
         let too_many = nodes > 1 && self.local_upstreams > most;
         if !too_many && starved.is_none() {
             self.reset_progress();

@@ -8,7 +8,7 @@ use super::{Action, Actions, Context};
 use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::node::api::node_view::UpstreamHealth;
 use crate::node::message::ToWorker;
 use crate::node::model::status::entries::{AvoidedUpstreams, TunnelHealth};
@@ -70,7 +70,7 @@ impl Health {
                 self.set_agent_state(&endpoint, target, state, table, out);
                 let endpoint = endpoint.encode().into_owned();
                 let upstream = target_name(target, cx.peers);
-                out.push_back(Action::Event(Event::AgentStateChanged {
+                out.push_back(Action::Log(LogEvent::AgentStateChanged {
                     endpoint,
                     upstream,
                     state,
@@ -85,7 +85,7 @@ impl Health {
                 advertise_tunnel_states(&endpoint, table, out);
                 let endpoint = Some(endpoint.encode().into_owned());
                 let upstream = target_name(target, cx.peers);
-                out.push_back(Action::Event(Event::SilenceChanged {
+                out.push_back(Action::Log(LogEvent::SilenceChanged {
                     endpoint,
                     upstream,
                     is_silent,
@@ -96,8 +96,8 @@ impl Health {
                     out.push_back(Action::Broadcast(ToWorker::LinkLost(node)));
                 }
                 let upstream = target_name(Target::Node(node), cx.peers);
-                let event = Event::SilenceChanged { endpoint: None, upstream, is_silent };
-                out.push_back(Action::Event(event));
+                let event = LogEvent::SilenceChanged { endpoint: None, upstream, is_silent };
+                out.push_back(Action::Log(event));
             }
             Signal::LinkLost(node) => out.push_back(Action::Broadcast(ToWorker::LinkLost(node))),
             Signal::Busy(target) => out.push_back(Action::Broadcast(ToWorker::TargetBusy(target))),
@@ -185,10 +185,10 @@ impl Health {
             let before = self.ejected_until.insert(key, now + EJECTION_LIFETIME);
             if before.is_none_or(|until| until <= now) {
                 self.ejection_count += 1;
-                out.push_back(Action::Event(Event::UpstreamEjected { endpoint, upstream, cause }));
+                out.push_back(Action::Log(LogEvent::UpstreamEjected { endpoint, upstream, cause }));
             }
         } else if self.ejected_until.remove(&key).is_some() {
-            out.push_back(Action::Event(Event::UpstreamRestored { endpoint, upstream }));
+            out.push_back(Action::Log(LogEvent::UpstreamRestored { endpoint, upstream }));
         }
     }
 

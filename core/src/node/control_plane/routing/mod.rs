@@ -25,7 +25,6 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
-use crate::interface::event::Event;
 use crate::interface::log_event::LogEvent;
 use crate::node::api::audience::EffectiveAccess;
 use crate::node::api::node_view::{AgentProtection, UpstreamHealth};
@@ -80,7 +79,6 @@ pub(super) enum Action {
     /// Change an entry in this node's gossip directory.
     Advertise(DirectoryEntry),
     Log(LogEvent),
-    Event(Event),
     /// A route has changed. The other fields describe its endpoint right after that change.
     RouteChanged {
         change: RouteChange,
@@ -253,7 +251,7 @@ impl Routing {
 
     /// Asks agents to move if this node holds well over its share of the upstreams.
     pub(super) fn rebalance(&mut self, cx: &Context<'_>) {
-        let healthy = cx.peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
+        let healthy = cx.peers.iter().filter(|(_, peer)| peer.health == PeerHealth::Alive);
         let healthy = healthy.map(|(instance, _)| *instance);
         let Some(surplus) = self.rebalancer.check_balance(cx.now, healthy) else { return };
         if surplus.starts_round {
@@ -484,7 +482,7 @@ const MOVE_AGENTS_INTERVAL: Duration = Duration::from_mins(10);
 mod tests {
     use super::*;
     use crate::basics::id::{ConnIds, Side};
-    use crate::interface::event::EjectionCause;
+    use crate::interface::log_event::EjectionCause;
     use crate::protocols::protection::SharingTerms;
     use crate::routing::{AgentState, EjectionChange};
 
@@ -593,7 +591,7 @@ mod tests {
         let target = node.connect(Protection::Unspecified);
         let change = EjectionChange { endpoint: key(), target, cause: Some(EjectionCause::Errors) };
         let first = node.signal(Signal::Ejection(change.clone()));
-        assert!(matches!(first[..], [Action::Event(Event::UpstreamEjected { .. })]));
+        assert!(matches!(first[..], [Action::Log(LogEvent::UpstreamEjected { .. })]));
         assert!(node.signal(Signal::Ejection(change)).is_empty());
     }
 

@@ -303,7 +303,7 @@ impl Limiter {
 
     /// Returns whether the worker must refuse further sync requests and queries of other nodes.
     pub(super) fn has_too_many_peer_queries(io: &Io, conns: &Connections) -> bool {
-        conns.peer_query_count() >= io.config.limits.consults
+        conns.peer_query_count() >= io.config.limits.sync_requests
     }
 
     pub(super) fn admit_flow(

@@ -22,7 +22,6 @@ use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Observation};
 use crate::cluster::management::{Registry, owning_tenant};
-use crate::interface::event::{self};
 use crate::interface::host::{Action, Event, HandshakeFailure};
 use crate::interface::limit_hits::LimitHits;
 use crate::interface::log_event::LogEvent;
@@ -170,10 +169,10 @@ impl Reporter {
             if let Some(suppressed) = self.throttles.throttle_suspension(io.now()) {
                 let endpoint = endpoint.clone();
                 let peer = *peer;
-                io.events.push(event::Event::SuspendedAgentRefused { endpoint, peer, suppressed });
+                io.log(LogEvent::SuspendedAgentRefused { endpoint, peer, suppressed });
             }
         } else if self.throttles.throttle(io.now(), &mut event) {
-            io.actions.push_back(Action::Note(event));
+            io.log(event);
         }
     }
 
@@ -184,7 +183,7 @@ impl Reporter {
         proxy: IpAddr,
     ) {
         if self.untrusted_proxies.record(io.now(), &endpoint, proxy) {
-            io.events.push(event::Event::UntrustedProxy { endpoint, proxy });
+            io.log(LogEvent::UntrustedProxy { endpoint, proxy });
         }
     }
 
@@ -196,14 +195,14 @@ impl Reporter {
     }
 
     /// Reports a malformed request, unless such requests are flooding the log.
-    pub(super) fn log_malformed(&mut self, io: &mut Io, mut event: event::Event) {
+    pub(super) fn log_malformed(&mut self, io: &mut Io, mut event: LogEvent) {
         let Some(skipped) = self.throttles.throttle_malformed(io.now()) else {
             return;
         };
-        if let event::Event::MalformedRequest { suppressed, .. } = &mut event {
+        if let LogEvent::MalformedRequest { suppressed, .. } = &mut event {
             *suppressed = skipped;
         }
-        io.events.push(event);
+        io.log(event);
     }
 
     /// Drops the log throttles of the rules that `snapshot` lacks.
@@ -226,7 +225,9 @@ impl Reporter {
         limit: ResourceLimit,
         endpoint: Option<&EndpointId>,
     ) {
-        self.limit_hits.report(io.now(), limit, endpoint, &mut io.events);
+        if let Some(event) = self.limit_hits.report(io.now(), limit, endpoint) {
+            io.log(event);
+        }
     }
 
     /// Reports an exceeded quota, whose log event also names the address, token or endpoint that
@@ -256,7 +257,7 @@ impl Reporter {
         holder_of: impl FnOnce(&Token) -> Option<Arc<Principal>>,
     ) {
         match report {
-            Report::TokenEnded(event) => io.events.push(event),
+            Report::TokenEnded(event) => io.log(event),
             Report::Tunnel(..) | Report::Refused(_) if io.config.history.is_none() => {}
             Report::Tunnel(endpoint, change) => {
                 history::send_observation(

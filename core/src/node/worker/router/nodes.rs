@@ -100,10 +100,10 @@ impl Nodes {
     /// into account. Returns `None` if the node is not a known peer.
     pub(super) fn peer_health(&self, instance: InstanceId, now: Instant) -> Option<PeerHealth> {
         let peer = self.peers.get(&instance)?;
-        Some(match peer.standing {
+        Some(match peer.health {
             PeerHealth::Alive if self.draining.contains(&instance) => PeerHealth::Leaving,
             PeerHealth::Alive if self.is_avoided(instance, now) => PeerHealth::Suspect,
-            PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.standing,
+            PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.health,
         })
     }
 

@@ -161,7 +161,7 @@ impl Node {
             ports.map(|port| (format!("{port}.bind-addr"), ephemeral_address().to_string())),
         );
         settings.extend(join.map(|seed| ("cluster.join".into(), seed.to_string())));
-        let handle = embed::Node::start::<P>(None, settings).await?;
+        let handle = embed::Node::start::<P>(None, settings, true).await?;
         handle.ready().await?;
         let [proxy, upstream, admin, gossip] = handle.addresses;
         Ok(Self { name, backend: Backend { proxy, upstream, admin }, gossip, handle })

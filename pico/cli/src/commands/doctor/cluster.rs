@@ -69,8 +69,7 @@ fn has_failed_to_join(nodes: &[Node], seeds: &[(String, u16)], resolver: &Resolv
     let is_own = |(host, port): &(String, u16)| {
         let addresses = resolver.lookup_addresses(host).unwrap_or_default();
         let mut all = addresses.iter().map(|ip| SocketAddr::new(*ip, *port).to_string());
-        !addresses.is_empty()
-            && all.all(|address| alive.iter().any(|node| node.address.as_ref() == Some(&address)))
+        !addresses.is_empty() && all.all(|address| alive.iter().any(|node| node.address == address))
     };
     alive.len() <= 1 && !seeds.iter().all(is_own)
 }

@@ -198,7 +198,6 @@ impl TestTunnel {
         agent.options.authority = authority;
         // Nodes then do not report the end of the test as an outage.
         agent.options.identity.agent.insert_str(0, history::Agent::DOCTOR_PREFIX);
-        agent.options.report_gateways = true;
         let _ = PresentedToken::from_config(&agent).install_diagnosis();
         let (sender, log_events) = channel();
         let sink: LogSink = Arc::new(move |event| drop(sender.send(event)));

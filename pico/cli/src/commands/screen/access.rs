@@ -1,6 +1,6 @@
 //! Describes who can reach a listener.
 
-use pico_core::event::{ListenerAccess, Restriction};
+use pico_core::log_event::{ListenerAccess, Restriction};
 
 /// Returns the lines for a listener. `name` precedes each text, and may be empty.
 pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<String> {
@@ -60,6 +60,7 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
         (has(Restriction::Link), "with the private link"),
         (has(Restriction::Certificate), "with a client certificate"),
         (has(Restriction::Networks), "from the allowed networks"),
+        (has(Restriction::Local), "on the server's machine"),
     ];
     let conditions: Vec<_> =
         conditions.iter().filter(|condition| condition.0).map(|condition| condition.1).collect();
@@ -72,7 +73,9 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     let exempt = if is_partial && !conditions.is_empty() { ", except on public paths" } else { "" };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
     let denied = if has(Restriction::Denylist) { "; some networks are denied" } else { "" };
-    format!("{clients}{exempt}{requests}{denied}")
+    let is_local_site = has(Restriction::Local) && !service.starts_with("tcp://");
+    let advice = if is_local_site { "; add --public to admit anyone" } else { "" };
+    format!("{clients}{exempt}{requests}{denied}{advice}")
 }
 
 pub(super) const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, \

@@ -1,10 +1,10 @@
 //! JSON output, with one object per event.
 
 use super::{
-    DisplayedListener, describe_outage, describe_rejection, millis, node_only_log_events,
-    service_url,
+    DisplayedListener, describe_outage, describe_rejection, millis, service_url,
+    unformatted_log_events,
 };
-use pico_core::event::{ListenerAccess, Restriction};
+use pico_core::log_event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
 use pico_io::log::outage::micros;
 use pico_io::run::agent_reload::Change;
@@ -134,7 +134,7 @@ pub(super) fn format_log_event(event: &LogEvent) -> Option<String> {
         }
         LogEvent::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
         LogEvent::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
-        node_only_log_events!() => return None,
+        unformatted_log_events!() => return None,
     }))
 }
 
@@ -149,7 +149,8 @@ fn listener_event(event: &str, endpoint: &str, service: &str, mut fields: Value)
 /// Builds the `request` event, or the `connection` event for a TCP connection.
 pub(super) fn request_event(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
-    let (refused_by, refused_key) = pico_core::log_event::split_refusal(refused_by.as_deref());
+    let refused_key = refused_by.as_ref().and_then(|refuser| refuser.key);
+    let refused_by = refused_by.as_ref().map(|refuser| &refuser.name);
     let Request { bytes_in, bytes_out, took, .. } = request;
     let mut event = json!({
         "event": if super::is_tcp_or_udp(request) { "connection" } else { "request" },

@@ -2,7 +2,7 @@
 
 use super::live::Event;
 use super::{DisplayedListener, Screen, json, print, with_timestamp};
-use pico_core::event::PrivateLink;
+use pico_core::log_event::PrivateLink;
 use pico_io::log::escape;
 use pico_io::sys::clock::Clock;
 

@@ -5,7 +5,7 @@ use super::panel::{StatusPanel, Viewport};
 use super::{DisplayedListener, is_foreground, keys};
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::Reason;
-use pico_core::event::ListenerAccess;
+use pico_core::log_event::ListenerAccess;
 use pico_core::log_event::LogEvent;
 use pico_io::log::escape;
 use pico_io::sys::clock::Clock;

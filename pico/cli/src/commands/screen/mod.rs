@@ -16,7 +16,7 @@ use live::{Event, LiveScreen};
 use outages::Outages;
 use pico_core::Reason;
 use pico_core::agent::ListenerOptions;
-use pico_core::event::{ListenerAccess, Mismatch, ServiceRole};
+use pico_core::log_event::{ListenerAccess, Mismatch, ServiceRole};
 use pico_core::log_event::{LogEvent, Request};
 use pico_io::log;
 use pico_io::log::outage::{describe_fault, describe_outage, describe_rejection, millis};
@@ -26,12 +26,11 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::sync::{PoisonError, RwLock};
 
-/// A pattern for the events that only a node emits, which the agent's screen ignores. It keeps the
-/// matches exhaustive: a new event must be added either here or to each output format.
-macro_rules! node_only_log_events {
+/// A pattern for the events that the output formats ignore. It keeps their matches exhaustive: a new
+/// event must be added either here or to each format.
+macro_rules! unformatted_log_events {
     () => {
         LogEvent::Registered { .. }
-            | LogEvent::RegisteredBy { .. }
             | LogEvent::Unregistered { .. }
             | LogEvent::Refused { .. }
             | LogEvent::AgentRefused { .. }
@@ -40,18 +39,61 @@ macro_rules! node_only_log_events {
             | LogEvent::Denied { .. }
             | LogEvent::NodeFound { .. }
             | LogEvent::NodeGone { .. }
-            | LogEvent::Alone { .. }
-            | LogEvent::Deserted
+            | LogEvent::SeedFailed { .. }
+            | LogEvent::JoinFailed
             | LogEvent::LinkUp { .. }
             | LogEvent::LinkDown { .. }
             | LogEvent::Joined { .. }
             | LogEvent::Rebalancing { .. }
             | LogEvent::Untrusted { .. }
             | LogEvent::TlsFailed { .. }
-            | LogEvent::Namesake { .. }
+            | LogEvent::DuplicateNodeId { .. }
+            | LogEvent::EndpointClosed { .. }
+            | LogEvent::OutdatedNodeRefused { .. }
+            | LogEvent::ShortcutOpened { .. }
+            | LogEvent::ShortcutClosed { .. }
+            | LogEvent::RulesMissing { .. }
+            | LogEvent::TunnelStalled { .. }
+            | LogEvent::ConnectionChanged { .. }
+            | LogEvent::LookupFailed { .. }
+            | LogEvent::SuspendedAgentRefused { .. }
+            | LogEvent::MalformedRequest { .. }
+            | LogEvent::ServiceHealthy { .. }
+            | LogEvent::ServiceUnhealthy { .. }
+            | LogEvent::ServiceReachable { .. }
+            | LogEvent::HealthCheckStopped { .. }
+            | LogEvent::AgentStateChanged { .. }
+            | LogEvent::SilenceChanged { .. }
+            | LogEvent::UpstreamEjected { .. }
+            | LogEvent::UpstreamRestored { .. }
+            | LogEvent::AwaitingAgents { .. }
+            | LogEvent::AgentsMoved { .. }
+            | LogEvent::AgentsStranded { .. }
+            | LogEvent::TokenEnded { .. }
+            | LogEvent::HistoryFull { .. }
+            | LogEvent::WebhookAbandoned { .. }
+            | LogEvent::ClockSkew { .. }
+            | LogEvent::ClockSkewEnded { .. }
+            | LogEvent::Changed { .. }
+            | LogEvent::LimitReached { .. }
+            | LogEvent::StorageStalled
+            | LogEvent::NodeIdTakenOver { .. }
+            | LogEvent::ProcessPaused { .. }
+            | LogEvent::ForwardedRequestFailed { .. }
+            | LogEvent::UsageFull
+            | LogEvent::AudiencesChanged { .. }
+            | LogEvent::UntrustedProxy { .. }
+            | LogEvent::PortUnavailable { .. }
+            | LogEvent::RevocationRemoved { .. }
+            | LogEvent::RevocationsNearlyFull { .. }
+            // `Screen::show_event` has methods for these.
+            | LogEvent::AccessChanged { .. }
+            | LogEvent::LinkChanged { .. }
+            | LogEvent::LinkExpired { .. }
+            | LogEvent::ServiceMismatch { .. }
     };
 }
-use node_only_log_events;
+use unformatted_log_events;
 
 /// The output mode that the user selected.
 #[derive(Clone, Copy, PartialEq)]
@@ -274,6 +316,15 @@ impl Screen {
     /// Displays an event.
     pub(crate) fn show_event(&self, event: LogEvent) {
         report::record_event(&event);
+        if let LogEvent::AccessChanged { endpoint, service, access } = &event {
+            return self.show_access(endpoint.as_str(), service, access);
+        } else if let LogEvent::LinkChanged { endpoint, service, url, link } = &event {
+            return self.show_private_link(endpoint.as_str(), service, url, link);
+        } else if let LogEvent::LinkExpired { endpoint, service } = &event {
+            return self.show_private_link_expired(endpoint.as_str(), service);
+        } else if let LogEvent::ServiceMismatch { endpoint, service, mismatch, role } = &event {
+            return self.show_service_mismatch(endpoint.as_str(), service, *mismatch, *role);
+        }
         match self {
             Self::Live(live) => live.show_event(event),
             Self::Plain(shared, outages) => {
@@ -410,7 +461,7 @@ impl AmbiguousListeners {
 /// Returns the key of the agent that has refused a request. A request without credentials has none,
 /// because it is the normal start of a login.
 fn refusing_key(request: &Request) -> Option<String> {
-    let (_, key) = pico_core::log_event::split_refusal(request.refused_by.as_deref());
+    let key = request.refused_by.as_ref()?.key;
     let key = key.filter(|_| request.reason != Some(Reason::Unauthenticated))?;
     Some(format!("access.{key}"))
 }

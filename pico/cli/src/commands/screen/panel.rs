@@ -6,11 +6,11 @@ mod tests;
 
 use super::{
     AmbiguousListeners, DisplayedListener, access, describe_outage, describe_rejection, millis,
-    node_only_log_events, plain, service_url,
+    plain, service_url, unformatted_log_events,
 };
 use crate::commands::table::wrap_indented;
 use console::{Style, measure_text_width, truncate_str};
-use pico_core::event::{ListenerAccess, Restriction};
+use pico_core::log_event::{ListenerAccess, Restriction};
 use pico_core::log_event::{LogEvent, Request};
 use pico_core::{Instant, Reason};
 use pico_io::log::escape;
@@ -226,7 +226,7 @@ impl StatusPanel {
             LogEvent::ServiceUnreachable { .. } | LogEvent::BadResponse { .. } => {
                 self.format_log_event(event)
             }
-            node_only_log_events!() => None,
+            unformatted_log_events!() => None,
         }
     }
 

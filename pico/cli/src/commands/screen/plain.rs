@@ -2,7 +2,7 @@
 
 use super::{
     AmbiguousListeners, DisplayedListener, describe_fault, describe_outage, describe_rejection,
-    millis, node_only_log_events, service_url,
+    millis, service_url, unformatted_log_events,
 };
 use pico_core::Reason;
 use pico_core::internal::agent::describe_unix_socket_fault;
@@ -79,7 +79,7 @@ pub(super) fn format_log_event(event: &LogEvent, shared: &AmbiguousListeners) ->
         }
         LogEvent::Draining { calls } => format!("Stopping   {calls} requests in flight"),
         LogEvent::Drained { cut } => format!("Stopped    {cut} requests aborted"),
-        node_only_log_events!() => return None,
+        unformatted_log_events!() => return None,
     })
 }
 

@@ -2,8 +2,7 @@
 
 use super::{DisplayedListener, access, describe_outage, describe_rejection};
 use crate::commands::{daemon, service};
-use pico_core::event::{Event, ListenerAccess};
-use pico_core::log_event::LogEvent;
+use pico_core::log_event::{ListenerAccess, LogEvent};
 use pico_io::log::outage::describe_service_error;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
@@ -190,16 +189,11 @@ pub(super) fn record_event(event: &LogEvent) {
         set_service_error(endpoint, service, Some(describe_service_error(service, *fault)));
     } else if let LogEvent::Draining { .. } = event {
         update_state(|state| state.refusal_reason = Some("the agent is stopping"));
-    }
-}
-
-/// Records an event of the agent's host, if it shows whether a service is up.
-pub(crate) fn record_host_event(event: &Event) {
-    if let Event::ServiceUnhealthy { endpoint, service, failure, .. } = event {
+    } else if let LogEvent::ServiceUnhealthy { endpoint, service, failure, .. } = event {
         let error = format!("{HEALTH_CHECK_FAILS}: {failure}");
         set_service_error(endpoint.as_str(), service, Some(error));
-    } else if let Event::ServiceHealthy { endpoint, service, .. }
-    | Event::ServiceReachable { endpoint, service, .. } = event
+    } else if let LogEvent::ServiceHealthy { endpoint, service, .. }
+    | LogEvent::ServiceReachable { endpoint, service, .. } = event
     {
         set_service_error(endpoint.as_str(), service, None);
     }

@@ -43,6 +43,7 @@ pub(super) fn describe_access(row: &Row) -> Option<String> {
     let names = access.iter().filter(|name| *name != "denylist").map(|name| match &**name {
         "agent" => "agent's password, login or link",
         "networks" => "some networks",
+        "local" => "the server's machine",
         "requests" => "some requests",
         "public_paths" => "public paths",
         other => other,

@@ -47,7 +47,7 @@ pub(super) fn format_nodes(
             table.add_row([
                 mark_local_node(node.id, node.this),
                 node.state,
-                node.address.unwrap_or_default(),
+                node.address,
                 node.version.unwrap_or_default(),
                 node.endpoints.to_string(),
                 node.rtt_ms.map(format_latency).unwrap_or_default(),
@@ -251,10 +251,7 @@ pub(super) fn format_gossip(fetch: FetchPage<'_>, width: TerminalWidth) -> io::R
         ("state", state.into()),
         ("endpoints", format!("{all} ({here} on this node)")),
     ];
-    match found.cluster {
-        Some(cluster) => lines.extend(cluster_entries(&cluster)),
-        None => lines.push(("cluster", "none".into())),
-    }
+    lines.extend(cluster_entries(&found.cluster));
     Ok(format_key_values(&lines, width))
 }
 

@@ -2,7 +2,7 @@
 
 use super::{MetricWriter, encode, to_u64};
 use pico_core::internal::agent::Status;
-use pico_core::server::status::{BuildInfo, Format, RenderedPage};
+use pico_core::internal::status::{BuildInfo, Format, RenderedPage};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use std::fmt::Result;

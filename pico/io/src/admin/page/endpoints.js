@@ -17,6 +17,7 @@ const RESTRICTIONS = {
   // The API does not report which of these credentials the agent requires.
   agent: "agent's password, login or link",
   networks: "some networks",
+  local: "the server's machine",
   requests: "some requests",
   public_paths: "public paths",
 };

@@ -104,7 +104,7 @@ impl Server {
         let rules = &self.node.rules;
         let requires_tokens = self.node.token_ports.contains(&pico_core::host::Port::Proxy);
         let closed = all.filter(move |(_, port)| {
-            let rule = self.node.security_level.raw_rule(rules.of(&port.endpoint));
+            let rule = rules.of_raw(port.endpoint.as_str());
             rule.map_or(requires_tokens, |rule| rule.closes_ports(requires_tokens))
         });
         closed.map(|(key, FixedPort { address, endpoint, .. })| {

@@ -352,7 +352,7 @@ const REBALANCE: &[Key<Server>] = &[
         .help("Do not rebalance while this node has this many tunnels or fewer")
         .set(|s, text| {
             let least = parse_count(text, 2_usize.saturating_pow(32))?;
-            s.node.rebalance.least = u64::try_from(least).unwrap_or(u64::MAX);
+            s.node.rebalance.min_upstreams = u64::try_from(least).unwrap_or(u64::MAX);
             Ok(())
         }),
 ];
@@ -481,7 +481,7 @@ const SECURITY_LEVEL: &[Key<Server>] = &[key(SECURITY_LEVEL_KEY, "1|2|3!", "")
     .help("3 if the stored rules and ports were written for security level 3")
     .set(|s: &mut Server, text| {
         let parse = |text: &str| parse_keyword(text, &[("1", false), ("2", false), ("3", true)]);
-        parse_optional(text, parse).map(|found| s.states_level_three = found == Some(true))
+        parse_optional(text, parse).map(|found| s.node.has_level_three_rules = found == Some(true))
     })
     .hidden()];
 

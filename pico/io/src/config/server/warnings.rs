@@ -11,6 +11,7 @@ impl Server {
         let mut all: Vec<_> = self.value_warnings.iter().cloned().map(Warning::Setting).collect();
         all.extend(self.auth_ports.iter().flat_map(|port| port.warnings()).map(Warning::Setting));
         all.extend(self.endpoints.iter().flat_map(|file| file.warnings()).map(Warning::Setting));
+        all.extend(self.node.rules.inherit_warnings().into_iter().map(Warning::Setting));
         let host_names = self.node.rules.host_name_warnings(self.node.public_url.as_ref());
         all.extend(host_names.into_iter().map(Warning::Setting));
         let ports = self.auth_ports.iter().filter(|_| self.node.public_url.is_some());

@@ -335,7 +335,7 @@ impl Host for RecordingHost {
         Some(&self.outbox)
     }
 
-    fn room(&self, _: ConnId) -> usize {
+    fn read_capacity(&self, _: ConnId) -> usize {
         1
     }
 

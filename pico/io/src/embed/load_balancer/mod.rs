@@ -31,6 +31,7 @@ pub struct Balancer {
     next_index: usize,
     /// The source of `nodes`, if the balancer does not probe them.
     directory: Option<BackendDirectory>,
+    names_remote_clients: bool,
     io: Io<Self>,
 }
 
@@ -65,14 +66,26 @@ impl Balancer {
     pub fn new(now: Instant, backends: Vec<Backend>, retires_late: Duration) -> Self {
         let nodes = Vec::new();
         let io = Io::default();
-        let mut balancer =
-            Self { nodes, deregistration_delay: retires_late, next_index: 0, directory: None, io };
+        let mut balancer = Self {
+            nodes,
+            deregistration_delay: retires_late,
+            next_index: 0,
+            directory: None,
+            names_remote_clients: false,
+            io,
+        };
         let now = balancer.io.clock.advance(now);
         for (at, backend) in backends.into_iter().enumerate() {
             balancer.nodes.push(Node { backend, ready: false, serve_until: now, probe: None });
             balancer.io.timers.set(TimerKey::Probe(at), now);
         }
         balancer
+    }
+
+    /// Makes the balancer send a PROXY protocol header for each client that is not on loopback.
+    #[must_use]
+    pub fn naming_remote_clients(self) -> Self {
+        Self { names_remote_clients: true, ..self }
     }
 
     /// Creates a load balancer that uses the nodes in `directory`, without probing them.
@@ -162,8 +175,8 @@ impl App for Balancer {
     }
 
     fn react(&mut self, input: Input<()>) {
-        if let Input::Accepted { conn, port, .. } = input {
-            self.on_accepted(conn, port);
+        if let Input::Accepted { conn, port, peer } = input {
+            self.on_accepted(conn, port, peer);
         } else if let Input::Connected { conn, .. } = input {
             self.on_connected(conn);
         } else if let Input::Unreachable { conn, .. } = input {

@@ -4,6 +4,8 @@ use super::{Backend, Balancer, CONNECT_TIMEOUT, CONNS_MAX, PROBE_REQUEST, READY_
 use pico_core::Outbox;
 use pico_core::host::{App as _, Held, Port, Raw};
 use pico_core::id::ConnId;
+use pico_core::internal::proxy_protocol::encode_v2;
+use std::net::SocketAddr;
 
 /// The role of a load balancer connection.
 #[derive(Debug)]
@@ -39,15 +41,21 @@ impl Kind {
 }
 
 impl Balancer {
-    pub(super) fn on_accepted(&mut self, conn: ConnId, port: Port) {
+    pub(super) fn on_accepted(&mut self, conn: ConnId, port: Port, peer: SocketAddr) {
         let full = self.io.conns.len() >= CONNS_MAX;
         let front = Kind::Frontend { back: None, port, tried: Vec::new() };
         self.io.accept(conn, Raw::default(), front);
         if full {
             self.drop_conn(conn, true);
-        } else {
-            self.dial(conn, Outbox::new());
+            return;
         }
+        let mut header = Outbox::new();
+        let is_remote = !peer.ip().to_canonical().is_loopback();
+        if self.names_remote_clients && port == Port::Proxy && is_remote {
+            // The nodes ignore the destination.
+            header.put(&encode_v2(peer, SocketAddr::new(peer.ip(), 0)));
+        }
+        self.dial(conn, header);
     }
 
     /// Dials a node for the incoming connection `front`, passing on the bytes already received from

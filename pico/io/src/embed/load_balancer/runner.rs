@@ -28,7 +28,7 @@ impl BalancerThread {
         let addresses = (proxy.local_addr()?, upstream.local_addr()?);
         let ports = vec![(Port::Proxy, proxy), (Port::Upstream, upstream)];
         // No deregistration delay is needed: a node fails its readiness probe well before it exits.
-        let make = |now| Balancer::new(now, backends, Duration::ZERO);
+        let make = |now| Balancer::new(now, backends, Duration::ZERO).naming_remote_clients();
         let balancer =
             MachineThread::start::<P, _>("pico-balancer", ports, TransportFactory::plain(), make)?;
         Ok(Self { proxy: addresses.0, upstream: addresses.1, balancer })

@@ -196,7 +196,9 @@ impl Channel {
             let mut info = stage.metadata.info;
             let direct = mem::replace(peer, stage.metadata.peer);
             info.proxy = (direct != *peer).then_some(direct);
-            self.info = (info != ConnectionInfo::default()).then(|| Box::new(info));
+            if stage.metadata.needs_local_address || info != ConnectionInfo::default() {
+                self.info = Some(Box::new(info));
+            }
         }
         match self.transport.session() {
             Some(_) if rest.is_empty() => {}
@@ -211,10 +213,10 @@ impl Channel {
         }
     }
 
-    /// Records the socket's own address, if the connection is for a TCP endpoint and no proxy has
-    /// supplied the address to which the client connected.
+    /// Adds the socket's own address to the facts about the connection, if there are any and no
+    /// proxy has supplied the address to which the client connected.
     pub(crate) fn record_local_address(&mut self, local: impl FnOnce() -> Option<SocketAddr>) {
-        if let Some(info) = self.info.as_mut().filter(|info| info.endpoint.is_some()) {
+        if let Some(info) = &mut self.info {
             info.local = info.local.or_else(local);
         }
     }

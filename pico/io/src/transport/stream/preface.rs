@@ -8,10 +8,12 @@
 //! stage, so a connection that closes without sending anything is not logged.
 
 mod fixed_port;
+mod local_clients;
 mod passthrough;
 mod proxy_header;
 
 pub(crate) use fixed_port::FixedEndpoint;
+pub(crate) use local_clients::{LocalAddress, RemoteClientHeader};
 pub use passthrough::Passthrough;
 pub(crate) use proxy_header::ProxyHeader;
 pub use proxy_header::ProxyProtocol;
@@ -59,6 +61,8 @@ pub struct ConnectionMetadata {
     pub peer: SocketAddr,
     /// Additional facts for the state machine.
     pub info: ConnectionInfo,
+    /// Whether the state machine needs the socket's own address, even without other facts.
+    pub needs_local_address: bool,
 }
 
 /// The decision of a [`Preface`].
@@ -131,7 +135,11 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
-        let metadata = ConnectionMetadata { peer, info: ConnectionInfo::default() };
+        let metadata = ConnectionMetadata {
+            peer,
+            info: ConnectionInfo::default(),
+            needs_local_address: false,
+        };
         Self {
             remaining_prefaces: remaining,
             input: InputBuffer::default(),

@@ -6,7 +6,7 @@ use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::access::endpoints::{EffectiveRule, EndpointPattern, Violation};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::log_event::{LogEvent, describe_refusal};
+use crate::interface::log_event::{LogEvent, Refuser};
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::admit::{Admission, Refusal};
 use crate::node::connections::client::Client;
@@ -57,12 +57,12 @@ impl Exchange {
                 self.refuse_with_header(client, (reason, why), hint);
             }
             Refusal::Quota(limit) => {
-                self.set_refused_by(limit.key().into());
+                self.set_refused_by(Refuser::new(limit.key()));
                 self.refuse_with_message(client, Reason::QuotaExceeded, &limit);
             }
             Refusal::Token(reason) => self.refuse_token(client, endpoint.as_ref(), reason),
             Refusal::Undeclared => {
-                self.set_refused_by(describe_refusal("security-level", "public"));
+                self.set_refused_by(Refuser::with_key("security-level", "public"));
                 self.refuse_with_message(client, Reason::Forbidden, &UNDECLARED_MESSAGE);
             }
             Refusal::ByList(violation) => {
@@ -109,13 +109,13 @@ impl Exchange {
         let rule = endpoint.and_then(|id| self.current_rule(&client.admission, id));
         if self.request.connect_method.is_some() && client.config.requires_tcp_token(rule.as_ref())
         {
-            self.set_refused_by("security-level".into());
+            self.set_refused_by(Refuser::new("security-level"));
             return self.refuse_with_message(client, reason, &TCP_TOKEN_MESSAGE);
         }
         let rule = rule.filter(EffectiveRule::states_access).map(|rule| rule.authenticating_rule());
         self.set_refused_by(match rule {
             Some(rule) => describe_rule(&rule.endpoint, "access"),
-            None => "proxy.auth".into(),
+            None => Refuser::new("proxy.auth"),
         });
         self.refuse(client, reason);
     }
@@ -153,7 +153,7 @@ impl Exchange {
         client: &mut Client,
         endpoint: Option<EndpointId>,
         rule: &EndpointPattern,
-        key: &str,
+        key: &'static str,
         reason: Reason,
     ) {
         let (Some(endpoint), Some(call)) = (endpoint, &mut self.request.call) else { return };
@@ -170,7 +170,7 @@ impl Exchange {
     }
 
     /// Records which rule or quota refused the request.
-    pub(super) fn set_refused_by(&mut self, name: String) {
+    pub(super) fn set_refused_by(&mut self, name: Refuser) {
         if let Some(call) = &mut self.request.call {
             call.record.refused_by = Some(name);
         }
@@ -337,8 +337,8 @@ impl Exchange {
     }
 }
 
-fn describe_rule(rule: &EndpointPattern, key: &str) -> String {
-    describe_refusal(&format!("rule {}", rule.as_str()), key)
+fn describe_rule(rule: &EndpointPattern, key: &'static str) -> Refuser {
+    Refuser::with_key(&format!("rule {}", rule.as_str()), key)
 }
 
 const UNDECLARED_MESSAGE: &str = "this endpoint is not public";

@@ -4,7 +4,7 @@ use super::Exchange;
 use super::admission::{CallKind, UnadmittedCall};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::log_event::describe_refusal;
+use crate::interface::log_event::Refuser;
 use crate::node::connections::admit::TcpRequest;
 use crate::node::connections::client::{Client, forward};
 use crate::protocols::resume::handshake::{DurationHeaderName, Request};
@@ -100,7 +100,7 @@ impl Exchange {
                 } else {
                     Reason::Unauthenticated
                 };
-                self.set_refused_by(describe_refusal("access", "private"));
+                self.set_refused_by(Refuser::with_key("access", "private"));
                 return self.refuse_with_message(client, reason, &PRIVATE_MESSAGE);
             }
             StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {

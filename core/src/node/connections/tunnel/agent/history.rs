@@ -3,7 +3,7 @@
 use super::AgentConnection;
 use crate::basics::reason::Reason;
 use crate::cluster::history::{Agent, Cause, TunnelChange};
-use crate::interface::event::Event;
+use crate::interface::log_event::LogEvent;
 use crate::node::connections::history::Report;
 
 impl AgentConnection {
@@ -44,7 +44,7 @@ impl AgentConnection {
         if matches!(cause, Cause::TokenExpired | Cause::TokenRevoked)
             && registration.bypassed_node.is_none()
         {
-            let event = Event::TokenEnded {
+            let event = LogEvent::TokenEnded {
                 endpoint: registration.key.id.clone(),
                 peer: self.peer,
                 subject: registration.subject().into(),
