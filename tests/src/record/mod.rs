@@ -8,7 +8,7 @@
 mod decode;
 mod view;
 
-pub use view::{Names, Normalize, seen};
+pub use view::{Names, Normalize, depends_on_time, seen};
 
 use core::fmt::Debug;
 use pico_core::host::{Action, Host, Input};

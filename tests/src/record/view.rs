@@ -5,9 +5,10 @@ use core::fmt::Debug;
 use core::time::Duration;
 use pico_core::host::{Action, Input, Port};
 use pico_core::id::ConnId;
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
-use pico_core::{agent, server};
+use pico_core::{agent, node};
 use pico_laws::laws::Seen;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -206,64 +207,49 @@ fn normalize_log_event(event: &LogEvent) -> LogEvent {
     event
 }
 
-impl Normalize for pico_core::agent::Message {
+impl Normalize for agent::Message {
     fn normalize(&self, lane: &str, view: &mut View<'_>) {
         view.event(lane, self);
     }
 }
 
-impl Normalize for agent::Letter {
-    fn normalize(&self, lane: &str, view: &mut View<'_>) {
-        view.event(lane, self);
-    }
-}
-
-impl Normalize for server::Letter {
+impl Normalize for node::Message {
     fn normalize(&self, lane: &str, view: &mut View<'_>) {
         match self {
-            Self::Ask { call, word: event, .. }
-            | Self::Relay { call, word: event, .. }
-            | Self::Answer { call, word: event } => {
+            Self::Worker(
+                ToWorker::CallerEvent { call, event, .. }
+                | ToWorker::RelayedRequest { call, event, .. }
+                | ToWorker::CalleeEvent { call, event },
+            ) => {
                 let lane = view.masked(&format!("{lane} call {call:?}"));
                 view.stream_event(&lane, event);
             }
-            // Drain notifications come from several state machines in no fixed order, so they get
-            // separate event sequences.
-            Self::Quiet(worker) => view.event(&format!("{lane} {worker:?}"), self),
-            Self::Draining(_) | Self::Parted(_) => view.event(&format!("{lane} the drained"), self),
-            Self::Seek(_)
-            | Self::Sought(_)
-            | Self::Changed(_)
-            | Self::Shortcut { .. }
-            | Self::OfferShortcut { .. }
-            | Self::Routes(_)
-            | Self::Peers(_)
-            | Self::LinkLost(_)
-            | Self::CertificateEnds(..)
-            | Self::UnusableFiles(_)
-            | Self::Busy(_)
-            | Self::Verify { .. }
-            | Self::Verified { .. }
-            | Self::VerifyAgain
-            | Self::Revoked(_)
-            | Self::Revocations(_)
-            | Self::Disconnect(_)
-            | Self::Endpoints(_)
-            | Self::Usage(_)
-            | Self::Ruling(_)
-            | Self::Asked { .. }
-            | Self::Consulted { .. }
-            | Self::Inquire(_)
-            | Self::Reported(..)
-            | Self::Ready(_)
-            | Self::Drain
-            | Self::Shed(_)
-            | Self::Suspect(_)
-            | Self::Trust(_)
-            | Self::Part
-            | Self::Left => view.event(lane, self),
+            _ if depends_on_time(self) => {}
+            Self::ControlPlane(ToControlPlane::WorkerIdle(worker)) => {
+                view.event(&format!("{lane} {worker:?}"), self);
+            }
+            // Several state machines send messages in no fixed order, so each kind of message gets
+            // its own event sequence.
+            _ => {
+                let text = format!("{self:?}");
+                let kind = text.split([' ', '(']).next().unwrap_or_default();
+                view.event(&format!("{lane} {kind}"), self);
+            }
         }
     }
+}
+
+/// Returns whether a message is a periodic report or contains a measurement. [`seen`] omits it.
+pub const fn depends_on_time(message: &node::Message) -> bool {
+    matches!(
+        message,
+        node::Message::ControlPlane(
+            ToControlPlane::Traffic(_)
+                | ToControlPlane::History(_)
+                | ToControlPlane::AgentDistance { .. }
+                | ToControlPlane::Activity(_)
+        )
+    )
 }
 
 impl View<'_> {

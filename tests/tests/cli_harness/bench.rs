@@ -9,6 +9,7 @@
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
+use pico_cli::bench::{Control, Counters, Load as Machine, Plan, Report, Share};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Outbox};
@@ -16,7 +17,6 @@ use pico_laws::choices::Choices;
 use pico_laws::fuzz::http1_text;
 use pico_laws::laws::{Event, Seen, Subject};
 use pico_laws::wires_of_host;
-use pico_shell::bench::{Control, Counters, Load as Machine, Plan, Report, Share};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -85,7 +85,18 @@ impl Subject for Load {
             connections,
             body: *choices.pick(&[0, 0, 10, 70_000]),
             timeout: Duration::from_secs(*choices.pick(&[1, 30])),
-            ..Plan::with(rate)
+            rate,
+            host: "localhost".into(),
+            port: 8001,
+            tls: None,
+            target: "/".into(),
+            method: http::Method::GET,
+            fields: Vec::new(),
+            endpoints: vec!["shop".into()],
+            streams: 0,
+            duration: Duration::from_secs(1),
+            workers: 1,
+            json: false,
         };
         let places: Vec<SocketAddr> = vec!["10.0.0.1:80".parse().expect("a valid address")];
         let share = Share { plan: Arc::new(plan), places, connections, me: (0, 1) };

@@ -1,12 +1,12 @@
 //! Drives the request inspector's state machine without sockets.
 
+use pico_cli::inspector::{Options, Server};
 use pico_core::agent::Message;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::capture::{Batch, Body, End, Progress, Start, Update};
 use pico_core::{Instant, Machine as _};
-use pico_shell::internal::inspector::{Options, Server};
 use pico_sim::e2e::Head;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,11 +1,11 @@
 //! The parts of the support for Windows and macOS that can run on every system. `.ci/full windows`
 //! tests the Windows build itself.
 
+use pico_cli::inspector::powershell_command;
 use pico_io::parse::file_name::is_windows_device;
 use pico_io::sys::shell::Shell;
 use pico_io::sys::signal_probe::is_signal_ignored;
 use pico_io::transport::system_proxy::SystemProxy;
-use pico_shell::internal::inspector::powershell_command;
 use std::env;
 use std::process::Command;
 

@@ -4,8 +4,10 @@
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Host, Input};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::{Instant, Machine, Outbox};
+use pico_io::driver::{Driver, DriverConfig, mail::Mailboxes};
+use pico_io::sys::{clock::Clock, listen};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, DriverConfig, Mailboxes, Platform, listen};
+use pico_shell::Platform;
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;

@@ -5,11 +5,12 @@ mod exchange;
 
 use exchange::{Recording, Shape, difference, record};
 use pico_core::host::{Action, Fault, Input};
+use pico_core::internal::server::ToWorker;
+use pico_core::node::Message;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Letter;
 use pico_runtime_tokio::Tokio;
 use pico_shell::Platform;
-use pico_sim::record::{Step, seen};
+use pico_sim::record::{Step, depends_on_time, seen};
 use std::mem;
 use std::sync::OnceLock;
 
@@ -142,9 +143,11 @@ fn matters<L>(step: &Step<L>, message: fn(&L) -> bool) -> bool {
 
 /// Returns whether a message must occur with every driver. Flow-control credit is excluded, because
 /// it depends on how reads are split.
-fn said_by_a_call(message: &Letter) -> bool {
-    let (Letter::Ask { word: event, .. } | Letter::Answer { word: event, .. }) = message else {
-        return true;
+fn said_by_a_call(message: &Message) -> bool {
+    let Message::Worker(ToWorker::CallerEvent { event, .. } | ToWorker::CalleeEvent { event, .. }) =
+        message
+    else {
+        return !depends_on_time(message);
     };
     !matches!(event, StreamEvent::Credit(_))
 }

@@ -307,7 +307,7 @@ fn closing_a_listener_accepts_its_backlog_and_refuses_new_connections<P: Platfor
 }
 
 fn connection_burst_on_one_port_does_not_starve_another_port<P: Platform>() {
-    let bind = || pico_shell::listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let bind = || pico_io::sys::listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let ports = [(Port::Upstream, bind()), (Port::Proxy, bind())];
     let at = |place: usize| client(ports[place].1.local_addr().unwrap());
     let rush: Vec<_> = (0..RUSH).map(|_| at(0)).collect();
@@ -327,7 +327,7 @@ const RUSH: usize = 200;
 
 fn a_port_in_use_is_an_error<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
-    let error = pico_shell::listen::bind(echo.address).unwrap_err();
+    let error = pico_io::sys::listen::bind(echo.address).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::AddrInUse);
 }
 

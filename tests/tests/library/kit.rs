@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use pico::testing::Cluster;
 use pico::{Listener, PeerAddr, Server};
-use pico_shell::Clock;
+use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{PATIENCE, isolated};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -2,19 +2,20 @@
 //! must move to a new connection before the limit, without losing requests. The tests lower the
 //! limit.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-#![expect(deprecated, reason = "these tests cover the released wrappers")]
 
 use crate::wire::kit::Authority;
-use pico_core::agent::{self, Agent, HostHeader, Listener};
+use pico_core::agent::{self, AgentMachine, ListenerOptions, Options};
 use pico_core::host::{self, Address, Host, Port};
 use pico_core::id::WorkerId;
 use pico_core::log_event::LogEvent;
+use pico_core::node::{self, ControlPlane, Worker};
 use pico_core::rpc::Identity;
-use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Limits, Seed};
+use pico_io::driver::{Driver, DriverConfig, mail::Mailboxes};
+use pico_io::sys::{clock::Clock, listen};
 use pico_io::transport::stream::{DialProfile, TransportFactory};
-use pico_shell::tls::{Profile, TlsPort};
-use pico_shell::{Clock, Driver, DriverConfig, LogSink, Mailboxes, Platform, listen};
+use pico_io::transport::tls::{Profile, TlsPort};
+use pico_shell::{LogSink, Platform};
 use pico_sim::e2e::{Client, Head, PATIENCE, Service};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -87,8 +88,9 @@ impl Rig {
         let service = Service::start("service");
         let clock = Clock::start();
         let (began, seed) = (clock.now(), Seed::from_u64(1));
-        let settings = Settings { node_id: "n1".into(), ..Settings::default() };
-        let settings = Arc::new(Settings { drain_delay: Duration::ZERO, ..settings });
+        let mut config = pico_sim::defaults::single_server();
+        config.drain_delay = Duration::ZERO;
+        config.is_drain_delay_set = true;
         let (nodes, agents) = (Mailboxes::new(1), Mailboxes::new(1));
         let me = Address::Worker(WorkerId(0));
         let quiet: LogSink = Arc::new(|_| ());
@@ -96,8 +98,8 @@ impl Rig {
         let tls = ports.iter().map(|(port, config)| TlsPort::ready(*port, Arc::clone(config)));
         let transports = TransportFactory::plain().with_tls(tls.collect(), 100);
         let ports = vec![(Port::Proxy, proxy), (Port::Upstream, upstream)];
-        let node = Node::new(began, 1, Arc::clone(&settings));
-        let worker = Worker::new(began, WorkerId(0), settings, &seed);
+        let node = ControlPlane::new(began, &config, &seed).unwrap();
+        let worker = Worker::new(began, WorkerId(0), &config, &seed);
 
         let transport =
             if dials.is_some() { host::Transport::Profile(0) } else { host::Transport::Plain };
@@ -109,17 +111,15 @@ impl Rig {
             prefix: String::new(),
         };
         let service_at = agent::Service { host: "127.0.0.1".into(), port: service.address.port() };
-        let listener = Listener {
-            endpoint: "a".parse().unwrap(),
-            service: service_at,
-            host_header: HostHeader::Keep,
-        };
+        let mut listener = ListenerOptions::new("a".parse().unwrap(), service_at);
+        listener.public = true;
         let identity = Identity { id: "agent".into(), agent: "test".into() };
-        let settings = agent::Settings::new(server, identity, vec![listener]);
-        let settings = agent::Settings { wire: transport, ..settings };
+        let mut options = Options::new(server, identity, vec![listener]);
+        options.transport = transport;
+        options.tunnels = 1;
         // Make the agent leave the old tunnel immediately, because its keys are nearly exhausted.
         let limits = Arc::new(Limits { leave_delay: Duration::ZERO, ..Limits::default() });
-        let agent = Agent::new(began, settings, seed, limits).unwrap();
+        let agent = AgentMachine::new(began, options, seed, limits).unwrap();
         let (sender, log_events) = channel();
         let tell: LogSink = Arc::new(move |event| {
             // The test may already have dropped the receiver.
@@ -140,8 +140,8 @@ impl Rig {
             run::<P, _>(agent, clock, &agents, me, vec![], dialling, &tell),
         ];
         let stop = Box::new(move || {
-            agents.send(me, agent::Letter::Drain);
-            nodes.send(Address::Node, server::Letter::Drain);
+            agents.send(me, agent::Message::Drain);
+            nodes.send(Address::Node, node::Message::drain());
         });
         let mut rig = Self { proxy: at_proxy, log_events, stop, threads, _service: service };
         rig.wait_until_online();

@@ -8,7 +8,7 @@ use pico_core::Outbox;
 use pico_io::transport::stream::{
     Channel, Connect, ConnectRequest, Event, Origin, Session as _, Socket, Stop, Tls, Transport,
 };
-use pico_shell::tls::Profile;
+use pico_io::transport::tls::Profile;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, ServerConfig};
 use std::collections::VecDeque;

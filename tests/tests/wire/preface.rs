@@ -10,15 +10,15 @@ use pico_core::log_event::HandshakeError;
 use pico_core::{Instant, Outbox};
 use pico_io::transport::stream::preface::{ConnectionMetadata, Preface, Rejection, Verdict};
 use pico_io::transport::stream::{
-    Channel, Event, Origin, PendingHandshakes, Session as _, Socket, Stop, Tls, Transport,
-    TransportFactory,
+    Channel, Event, PendingHandshakes, Session as _, Socket, Stop, Tls, Transport, TransportFactory,
 };
-use pico_shell::tls::TlsPort;
+use pico_io::transport::tls::{Files, TlsPort};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ServerConfig};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -286,18 +286,21 @@ fn pending_preface_shares_the_handshake_timeout_and_limit() {
 
 #[test]
 fn port_with_optional_tls_accepts_both_plain_http_and_tls() {
-    let session = || Tls::accept(Arc::clone(&CONFIGS.0)).unwrap().or_plain(true);
-    let origin = Origin::Accepted(Port::Proxy, address(CLIENT));
-    let accept = || Accepted::new(Channel::new(origin, Transport::Tls(Box::new(session()))));
+    let pair = Authority::new("unused").issue(&["pico.test"]);
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("optional-tls.pem");
+    std::fs::write(&file, format!("{}{}", pair.cert, pair.key)).unwrap();
+    let files = Files { cert: vec![file], accept_plain: true, ..Files::default() };
+    let port = TlsPort::open("proxy", Port::Proxy, &files).unwrap().unwrap();
+    // The client trusts only this configuration's certificate.
+    port.renew(Arc::clone(&CONFIGS.0));
+    let accept =
+        || Accepted::from(CLIENT, TransportFactory::plain().with_tls(vec![Arc::clone(&port)], 100));
     for request in [&b"GET / HTTP/1.1\r\n"[..], b"\r\nGET /"] {
         for pieces in splits(request) {
             let mut one = accept();
             one.receive(pieces);
             assert_eq!((&one.data[..], one.info), (request, None));
         }
-        let mut alone = session();
-        alone.received(request.into());
-        assert_eq!(alone.poll(), Ok(Some(Event::Plain(request.into()))));
     }
     let ((client, hello), mut one) = (dial("pico.test"), accept());
     one.receive(hello.chunks(1));

@@ -3,20 +3,21 @@
 //! how the driver splits the bytes.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
-#![expect(deprecated, reason = "these tests cover the released wrappers")]
 
 mod peer;
 mod script;
 
-use pico_core::agent::{self, Agent, HostHeader, Listener, Service};
+use pico_core::agent::{self, AgentMachine, ListenerOptions, Options, Service};
 use pico_core::host::{Action, Address, Host, Input, Port};
 use pico_core::id::WorkerId;
+use pico_core::node::{self, ControlPlane, NodeConfig, Worker};
 use pico_core::rpc::Identity;
-use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Instant, Limits, Seed};
+use pico_io::driver::{Driver, DriverConfig, mail::Mailboxes};
+use pico_io::sys::{clock::Clock, listen};
 use pico_io::transport::stream::TransportFactory;
 use pico_laws::laws::Seen;
-use pico_shell::{Clock, Driver, DriverConfig, Mailboxes, Platform, listen};
+use pico_shell::Platform;
 use pico_sim::e2e::PATIENCE;
 use pico_sim::record::{Names, Recorder, Step, replay, seen};
 use script::Stage;
@@ -31,9 +32,9 @@ use std::time::Duration;
 pub struct Recording {
     began: Instant,
     seed: u64,
-    node: Vec<Step<server::Letter>>,
-    pub workers: Vec<Vec<Step<server::Letter>>>,
-    pub agent: Vec<Step<agent::Letter>>,
+    node: Vec<Step<node::Message>>,
+    pub workers: Vec<Vec<Step<node::Message>>>,
+    pub agent: Vec<Step<agent::Message>>,
     pub names: Names,
 }
 
@@ -126,35 +127,39 @@ fn limits() -> Arc<Limits> {
     })
 }
 
-fn settings() -> Arc<Settings> {
-    let hour = Duration::from_hours(1);
-    let (drain_delay, grace_period) = (Duration::ZERO, hour);
-    let node_id = "n1".into();
-    let limits = limits();
-    Arc::new(Settings { node_id, limits, drain_delay, grace_period, ..Settings::default() })
+fn config(workers: u16) -> NodeConfig {
+    let mut config = pico_sim::defaults::single_server();
+    config.workers = workers;
+    config.limits = limits();
+    config.startup_hold = Duration::ZERO;
+    config.drain_delay = Duration::ZERO;
+    config.is_drain_delay_set = true;
+    config.grace_period = Duration::from_hours(1);
+    config
 }
 
-fn node(began: Instant, workers: u16) -> Node {
-    Node::new(began, workers, settings())
+fn node(began: Instant, workers: u16, seed: u64) -> ControlPlane {
+    ControlPlane::new(began, &config(workers), &Seed::from_u64(seed)).unwrap()
 }
 
-fn worker(began: Instant, id: u16, seed: u64) -> Worker {
-    Worker::new(began, WorkerId(id), settings(), &Seed::from_u64(seed))
+fn worker(began: Instant, id: u16, workers: u16, seed: u64) -> Worker {
+    Worker::new(began, WorkerId(id), &config(workers), &Seed::from_u64(seed))
 }
 
-fn agent(began: Instant, names: &Names, seed: u64) -> Agent {
+fn agent(began: Instant, names: &Names, seed: u64) -> AgentMachine {
     let place = |wanted: &str| names.iter().find(|(_, name)| *name == wanted).unwrap().0;
     let (server, service) = (place("server"), place("service"));
     let server =
         agent::Server { host: server.ip().to_string(), port: server.port(), prefix: String::new() };
     let service = Service { host: service.ip().to_string(), port: service.port() };
-    let host_header = HostHeader::Keep;
-    let listener = Listener { endpoint: "web".parse().unwrap(), service, host_header };
+    let mut listener = ListenerOptions::new("web".parse().unwrap(), service);
+    listener.public = true;
     let identity = Identity { id: "agent".into(), agent: "test".into() };
-    let mut settings = agent::Settings::new(server, identity, vec![listener]);
-    settings.log_requests = true;
-    settings.grace = Duration::from_hours(1);
-    Agent::new(began, settings, Seed::from_u64(seed), limits()).unwrap()
+    let mut options = Options::new(server, identity, vec![listener]);
+    options.tunnels = 1;
+    options.log_requests = true;
+    options.grace_period = Duration::from_hours(1);
+    AgentMachine::new(began, options, Seed::from_u64(seed), limits()).unwrap()
 }
 
 /// Records the exchange, with the server on runtime `S` and the agent on runtime `A`.
@@ -191,9 +196,12 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
             notes: log_sink,
         }
     };
-    let control = run::<S, _>(node(began, workers), driver_config(Address::Node, Vec::new()));
+    let control = run::<S, _>(node(began, workers, seed), driver_config(Address::Node, Vec::new()));
     let workers = (0..workers).zip(ports).map(|(id, ports)| {
-        run::<S, _>(worker(began, id, seed), driver_config(Address::Worker(WorkerId(id)), ports))
+        run::<S, _>(
+            worker(began, id, workers, seed),
+            driver_config(Address::Worker(WorkerId(id)), ports),
+        )
     });
     let workers = workers.collect();
     let me = Address::Worker(WorkerId(0));
@@ -232,9 +240,9 @@ impl Recording {
     pub fn replay(&self) -> Result<(), String> {
         let Self { began, seed, names, .. } = self;
         let count = u16::try_from(self.workers.len()).unwrap();
-        replay(node(*began, count), &self.node).map_err(|why| format!("node: {why}"))?;
+        replay(node(*began, count, *seed), &self.node).map_err(|why| format!("node: {why}"))?;
         for (id, steps) in (0..count).zip(&self.workers) {
-            let fresh = worker(*began, id, *seed);
+            let fresh = worker(*began, id, count, *seed);
             replay(fresh, steps).map_err(|why| format!("worker {id}: {why}"))?;
         }
         replay(agent(*began, names, *seed), &self.agent).map_err(|why| format!("agent: {why}"))

@@ -5,7 +5,7 @@ use super::peer::Peer;
 use pico_core::host::{Action, Address};
 use pico_core::id::WorkerId;
 use pico_core::log_event::LogEvent;
-use pico_core::{agent, server};
+use pico_core::{agent, node};
 use pico_shell::Mailboxes;
 use std::net::{SocketAddr, TcpListener};
 
@@ -13,12 +13,12 @@ use std::net::{SocketAddr, TcpListener};
 pub struct Stage {
     pub to: SocketAddr,
     pub service: TcpListener,
-    pub node: Tape<server::Letter>,
+    pub node: Tape<node::Message>,
     /// The workers' recordings. The first worker owns the tunnel, and the last one the clients.
-    pub workers: Vec<Tape<server::Letter>>,
-    pub agent: Tape<agent::Letter>,
-    pub mailboxes: Mailboxes<server::Letter>,
-    pub mail: Mailboxes<agent::Letter>,
+    pub workers: Vec<Tape<node::Message>>,
+    pub agent: Tape<agent::Message>,
+    pub mailboxes: Mailboxes<node::Message>,
+    pub mail: Mailboxes<agent::Message>,
 }
 
 impl Stage {
@@ -36,7 +36,7 @@ impl Stage {
         self.drained();
     }
 
-    fn clients(&mut self) -> &mut Tape<server::Letter> {
+    fn clients(&mut self) -> &mut Tape<node::Message> {
         self.workers.last_mut().unwrap()
     }
 
@@ -172,12 +172,12 @@ impl Stage {
     fn drained(&mut self) {
         let tunnels = self.workers.first_mut().unwrap();
         tunnels.next_scene();
-        self.mail.send(Address::Worker(WorkerId(0)), agent::Letter::Drain);
+        self.mail.send(Address::Worker(WorkerId(0)), agent::Message::Drain);
         tunnels.acted("a close", |action| matches!(action, Action::Close(_)));
         self.clients().heard("Routes(Routes");
         self.clients().next_scene();
         self.nobody("web");
-        self.mailboxes.send(Address::Node, server::Letter::Drain);
+        self.mailboxes.send(Address::Node, node::Message::drain());
     }
 }
 
