@@ -6,6 +6,7 @@
 //! behind.
 
 mod browser;
+mod deployment;
 mod isolation;
 mod load;
 mod local;
@@ -19,6 +20,7 @@ mod service;
 mod wire;
 
 pub use browser::Browser;
+pub use deployment::{TOKEN, TempDir, add_settings, deploy};
 pub use isolation::{configure_network, hide_profiles, isolated};
 pub use load::{Counters, Load, Pace};
 pub use local::{Local, Row};
@@ -104,11 +106,14 @@ impl Runtime {
         self.shell(&format!(r#"ulimit -n {limit}; exec "$0" "$@""#))
     }
 
-    /// Starts this binary with the given arguments.
+    /// Starts this binary with the given arguments, as a part of the test's [deployment](deploy).
     pub fn run(&self, args: &[&str]) -> Process {
-        let mut command = self.command();
-        command.args(args);
-        Process::start(&args.join(" "), &mut command)
+        deploy(self.command().args(args))
+    }
+
+    /// Starts this binary with only the given arguments.
+    pub fn run_bare(&self, args: &[&str]) -> Process {
+        Process::start(&args.join(" "), self.command().args(args))
     }
 }
 
@@ -134,30 +139,43 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a node with extra arguments, and waits until its ports are bound.
+    /// Starts a node of the test's [deployment](deploy) with extra arguments, and waits until its
+    /// ports are bound.
     pub fn start(runtime: &Runtime, args: &[&str]) -> Self {
         Self::start_as(runtime.command(), args)
     }
 
     /// Like [`start`](Self::start), with the gossip port bound to `gossip`.
     pub fn start_at(runtime: &Runtime, gossip: &str, args: &[&str]) -> Self {
-        Self::begin(runtime.command(), gossip, args)
+        Self::begin(runtime.command(), Some(gossip), args, deploy)
     }
 
     /// Like [`start`](Self::start), with a prepared command.
     pub fn start_as(command: Command, args: &[&str]) -> Self {
-        // Let the operating system pick the gossip port. Gossip needs both TCP and UDP, and a
-        // reserved TCP port might not be free for UDP.
-        Self::begin(command, &format!("{}:0", ports::unique_loopback()), args)
+        Self::begin(command, None, args, deploy)
     }
 
-    fn begin(mut command: Command, gossip: &str, args: &[&str]) -> Self {
-        let mut all = vec!["server", "--gossip.bind-addr", gossip];
+    /// Like [`start`](Self::start), without a state directory and tokens. Unless `args` configure
+    /// more, the node is a trial server.
+    pub fn start_bare(runtime: &Runtime, args: &[&str]) -> Self {
+        Self::begin(runtime.command(), None, args, |command| Process::start("server", command))
+    }
+
+    fn begin(
+        mut command: Command,
+        gossip: Option<&str>,
+        args: &[&str],
+        start: fn(&mut Command) -> Process,
+    ) -> Self {
+        // Let the operating system pick the gossip port. Gossip needs both TCP and UDP, and a
+        // reserved TCP port might not be free for UDP.
+        let any = format!("{}:0", ports::unique_loopback());
+        let mut all = vec!["server", "--gossip.bind-addr", gossip.unwrap_or(&any)];
         let ports = ["proxy", "upstream", "admin"]
             .map(|port| format!("--{port}.bind-addr={}", reserved_address()));
         all.extend(ports.iter().map(String::as_str));
         all.extend(args);
-        let mut process = Process::start(&all.join(" "), command.args(&all));
+        let mut process = start(command.args(&all));
         let proxy = process.wait_for("the proxy port", |line| listening(line, "proxy"));
         let upstream = process.wait_for("the upstream port", |line| listening(line, "upstream"));
         let admin = process.wait_for("the admin port", |line| listening(line, "admin"));

@@ -1,6 +1,7 @@
 //! Runs a child process, captures its output, and kills it on drop.
 
 use super::PATIENCE;
+use super::deployment::TempDir;
 use pico_io::sys::clock::Clock;
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
@@ -15,6 +16,8 @@ pub struct Process {
     input: Option<ChildStdin>,
     lines: Receiver<Line>,
     seen: Vec<Line>,
+    /// The files to remove after the process has exited.
+    pub(super) files: Option<TempDir>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,7 +55,7 @@ impl Process {
         read(child.stdout.take().expect("the output is piped"), sender.clone(), Line::Out);
         read(child.stderr.take().expect("the output is piped"), sender, Line::Err);
         let input = child.stdin.take();
-        Self { name: name.to_owned(), child, input, lines, seen: Vec::new() }
+        Self { name: name.to_owned(), child, input, lines, seen: Vec::new(), files: None }
     }
 
     /// Writes a line to the process's standard input.

@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use crate::streams::{DOWNLOAD, EVENTS, SWITCHED, open};
-use pico_sim::e2e::{PATIENCE, Process, Runtime, Scripted, Server, Service, dead_address};
+use pico_sim::e2e::{
+    PATIENCE, Process, Runtime, Scripted, Server, Service, add_settings, dead_address,
+};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::Value;
@@ -66,6 +68,7 @@ fn expose(on: &Runtime, words: &str, service: &Scripted, server: &Server) -> Com
     );
     let mut command = on.command();
     command.args(arguments.split(' ')).env_remove("NO_COLOR").env("TERM", "xterm");
+    add_settings(&mut command);
     command
 }
 
@@ -296,7 +299,7 @@ impl Screen {
     fn open(on: &Runtime, variables: &[(&str, &str)], arguments: &[&str]) -> Self {
         let mut command = on.command();
         command.env_remove("NO_COLOR").env("TERM", "xterm").envs(variables.iter().copied());
-        command.args(["agent", "http"]).args(arguments);
+        add_settings(command.args(["agent", "http"]).args(arguments));
         Self::run(command)
     }
 

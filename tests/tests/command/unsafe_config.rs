@@ -3,7 +3,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Process, Runtime, Server, until_slowly};
+use pico_sim::e2e::{Runtime, Server, deploy, until_slowly};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -14,7 +14,6 @@ pico_sim::once!(
     empty_value_that_opens_more_is_reported,
     ignored_guard_is_named_and_is_an_error_at_level_two,
     agent_with_an_empty_variable_exits_at_level_two,
-    only_a_stated_level_ends_level_three,
     variables_with_another_purpose_are_not_reported,
     denylist_that_becomes_empty_is_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
@@ -164,34 +163,15 @@ fn ignored_guard_is_named_and_is_an_error_at_level_two(on: &'static Runtime) {
 }
 
 fn agent_with_an_empty_variable_exits_at_level_two(on: &'static Runtime) {
-    let server = Server::start(on, &["--security-level", "2"]);
+    let server = Server::start(on, &[]);
     let url = format!("http://{}", server.upstream);
     for variable in ["PICO_SERVICE_ACCESS_USERS_FILE", "PICO_CONFIG"] {
         let mut command = on.command();
         command.args(["http", "1", "--json", "--connect.url", &url]).env(variable, "");
-        let ended = Process::start("agent", &mut command).wait();
+        let ended = deploy(&mut command).wait();
         assert!(!ended.status.success(), "{ended:?}");
         assert!(ended.stdout.concat().contains("setting_ignored"), "{ended:?}");
     }
-}
-
-fn only_a_stated_level_ends_level_three(on: &'static Runtime) {
-    let folder = Folder::new(on, "level");
-    let state = format!("--state-dir={}", folder.1.join("state").display());
-    let run = |flags: &[&str]| {
-        let mut node = Server::start(on, &[&[state.as_str()], flags].concat()).process;
-        node.wait_for("the start", |line| line.contains("ready").then_some(()));
-        node.terminate();
-        assert!(node.wait().status.success());
-    };
-    run(&["--security-level=3"]);
-    let ports = ["proxy", "upstream", "admin", "gossip"];
-    let ports = ports.map(|port| format!("--{port}.bind-addr=127.0.0.1:0"));
-    let ended = Process::start("node", on.command().args(["server", &state]).args(ports)).wait();
-    assert_eq!(ended.status.code(), Some(2), "{ended:?}");
-    assert!(ended.stderr.concat().contains("security-level"), "{ended:?}");
-    run(&["--security-level=1"]);
-    run(&[]);
 }
 
 fn variables_with_another_purpose_are_not_reported(on: &'static Runtime) {

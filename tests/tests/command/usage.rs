@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use pico_sim::e2e::{
-    Pair, Runtime, UNLISTED_COMMANDS, behind_time, listed_commands, reserved_address, until,
-    until_some,
+    Pair, Runtime, UNLISTED_COMMANDS, add_settings, behind_time, deploy, listed_commands,
+    reserved_address, until, until_some,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -289,7 +289,7 @@ fn request_is_proxied_and_server_and_agent_exit_cleanly(on: Pair) {
         Process::start(on.agent, &["agent", "http", "Web", &service, "--connect.url", &url]);
     let said = |line: &str| behind_time(line).unwrap().to_owned();
     assert_eq!(said(&agent.line()), format!("Endpoint   web  ->  http://{service}\n"));
-    // Released agents do not print who has access.
+    // The `Access` line can arrive at any time.
     let mut next = || loop {
         let line = said(&agent.line());
         if !line.starts_with("Access") {
@@ -412,7 +412,7 @@ fn redundant_tunnels_use_at_most_half_of_the_file_descriptors(on: &'static Runti
     for (most, tunnels) in [(79, 1), (120, 3)] {
         let mut command = on.command_with_descriptor_limit(most);
         command.args(["agent", "start", "--connect.tunnels", "4", "--config"]).arg(&file);
-        let mut agent = pico_sim::e2e::Process::start("agent", &mut command);
+        let mut agent = deploy(&mut command);
         let told = format!("\"descriptors\":{most},\"tunnels\":{tunnels}");
         agent.wait_for("a warning", |line| line.contains(&told).then_some(()));
     }
@@ -457,15 +457,17 @@ struct Process {
     child: Child,
     stdout: BufReader<ChildStdout>,
     stderr: Option<BufReader<ChildStderr>>,
+    _files: Option<pico_sim::e2e::TempDir>,
 }
 
 impl Process {
     fn start(on: &Runtime, arguments: &[&str]) -> Self {
         let mut command = pico(on, arguments);
+        let files = add_settings(&mut command);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let stderr = child.stderr.take().map(BufReader::new);
-        Self { child, stdout, stderr }
+        Self { child, stdout, stderr, _files: files }
     }
 
     fn server(on: &Runtime) -> Self {

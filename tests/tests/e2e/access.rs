@@ -3,7 +3,7 @@
 use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
 use pico_laws::laws::passwords::{ANN, basic};
-use pico_sim::e2e::{Agent, Client, Process, Response, Runtime, Server, Service, until};
+use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, deploy, until};
 use std::net::Ipv4Addr;
 
 pico_sim::once!(
@@ -393,7 +393,7 @@ fn agent_service_starts_with_a_broken_users_file(on: &Runtime) {
     let server = Server::start(on, &[]);
     let users = folder.write("users", "ann:one\nbob\n");
     let config = format!(
-        "connect.url: http://{}\nlisteners:\n- {{endpoint: a, addr: '{1}'}}\n\
+        "connect.url: http://{}\nlisteners:\n- {{endpoint: a, addr: '{1}', access.public: true}}\n\
          - {{endpoint: b, addr: '{1}', access.users-file: '{users}'}}\n",
         server.upstream,
         service.target()
@@ -402,7 +402,7 @@ fn agent_service_starts_with_a_broken_users_file(on: &Runtime) {
     assert_eq!(on.run(&arguments).wait().status.code(), Some(2));
     let mut command = on.command();
     command.args(arguments).env("PICO_DAEMON_STATUS_FILE", folder.write("status", ""));
-    let _agent = Process::start("agent", &mut command);
+    let _agent = deploy(&mut command);
     let mut client = server.client();
     let mut statuses = || ["a", "b"].map(|endpoint| log_in(&mut client, endpoint, "ann:one"));
     until("the open endpoint", || statuses() == [200, 401]);

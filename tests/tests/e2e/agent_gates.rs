@@ -106,7 +106,7 @@ fn link_survives_a_reload_until_the_listener_is_public(on: &'static Runtime) {
     let first = next_link(&mut agent);
     write("access: {private: true, link-lifetime: 7d}");
     assert_eq!(next_link(&mut agent), first);
-    write("access.private: false");
+    write("access.public: true");
     until("the public listener", || ask(&server, "GET", "/", "").status == 200);
     write("access.private: true");
     let second = next_link(&mut agent);

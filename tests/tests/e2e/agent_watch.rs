@@ -119,7 +119,7 @@ fn reload_applies_new_token_and_users_files(on: &'static Runtime) {
     let (service, users) = (Service::start("one"), folder.write("users", "ann:one\n"));
     let write =
         |more| folder.write("agent.yaml", &config(&server, more, &[("a", &service.target())]));
-    let mut agent = start(on, &write(""));
+    let mut agent = on.run_bare(&["agent", "start", "--config", &write(""), "--watch", "--json"]);
     wait_for(&mut agent, &["\"offline\"", "401"]);
     let more = format!("connect.token-file: {token}\nservice.access.users-file: {users}");
     write(&more);

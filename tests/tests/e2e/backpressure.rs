@@ -3,8 +3,8 @@
 #![cfg(unix)]
 
 use pico_sim::e2e::{
-    Agent, Client, Pair, Pattern, Process, Runtime, Server, Service, affordable, skip_without,
-    until,
+    Agent, Client, Pair, Pattern, Process, Runtime, Server, Service, affordable, deploy,
+    skip_without, until,
 };
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener};
@@ -114,7 +114,7 @@ fn node_at_the_file_descriptor_limit_keeps_accepting_connections(on: Pair) {
         .map(|port| format!("--{port}.bind-addr=127.0.0.1:0"));
     let mut command = on.server.command_with_descriptor_limit(100);
     command.args(["server", "--workers", "1"]).args(ports);
-    let mut server = Process::start("server", &mut command);
+    let mut server = deploy(&mut command);
     let (proxy, upstream) = (port(&mut server, "proxy"), port(&mut server, "upstream"));
     let _agent = Agent::towards(on.agent, upstream, "web", &service.target());
     // The node evicts idle connections to accept new ones.

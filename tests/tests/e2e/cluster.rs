@@ -1,7 +1,7 @@
 //! End-to-end tests of cluster membership and of routing requests between nodes.
 
 use pico_core::Instant;
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Runtime, Server, Service, until};
 use std::io::Read as _;
 use std::net::SocketAddr;

@@ -2,7 +2,7 @@
 #![cfg(unix)]
 
 use super::tokens::{Folder, KEY};
-use pico_sim::e2e::{Client, Process, Runtime, Server, until};
+use pico_sim::e2e::{Client, Runtime, Server, deploy, until};
 
 pico_sim::once!(
     changed_keys_are_named_until_the_change_is_undone,
@@ -67,7 +67,7 @@ fn rejected_file_of_an_agent_is_visible_until_it_is_corrected(on: &Runtime) {
     let start = || {
         let mut command = on.command();
         command.args(["agent", "start", "--watch", "--config", &file]);
-        Process::start("agent", command.env("PICO_DAEMON_STATUS_FILE", &status))
+        deploy(command.env("PICO_DAEMON_STATUS_FILE", &status))
     };
     let report = || std::fs::read_to_string(&status).unwrap_or_default();
     let is_shown =

@@ -45,7 +45,7 @@ fn invited_agent_waits_out_a_suspension_and_loses_access_with_its_credential(on:
     };
     assert!(run(&["login", invite]).wait().status.success());
     operate(&server, "PATCH /tenants/acme", r#"{"suspended": true}"#);
-    let mut agent = run(&["agent", "http", "acme", &service.target()]);
+    let mut agent = run(&["agent", "http", "acme", &service.target(), "--public"]);
     wait_for(&mut agent, "returned 423");
     operate(&server, "PATCH /tenants/acme", r#"{"suspended": false}"#);
     wait_for(&mut agent, " online ");

@@ -8,7 +8,8 @@ use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
 use pico_sim::actors::tcp::opening;
 use pico_sim::case::TcpWay;
 use pico_sim::e2e::{
-    Client, Head, PATIENCE, Process, Runtime, Scripted, Server, listening, reserved_address, until,
+    Client, Head, PATIENCE, Process, Runtime, Scripted, Server, TOKEN, listening, reserved_address,
+    until,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection};
@@ -178,7 +179,9 @@ fn passthrough_needs_no_certificate_on_the_node(on: &Runtime) {
     let code = |endpoint| server.client().call("GET", "/", endpoint, "").code();
     assert_eq!([code("db"), code("web")], ["misdirected", "no_upstream"]);
     let mut client = server.client();
-    client.send("CONNECT db:443 HTTP/1.1\r\n\r\n").unwrap();
+    client
+        .send(format!("CONNECT db:443 HTTP/1.1\r\nproxy-authorization: Bearer {TOKEN}\r\n\r\n"))
+        .unwrap();
     assert_eq!(client.next_head().word(1), "200");
 }
 

@@ -3,10 +3,10 @@
 #![cfg(target_os = "linux")]
 
 use crate::outages::answered;
-use pico_shell::listen;
+use pico_io::sys::listen;
 use pico_sim::e2e::{
     Answer, Client, ConnectProxy, PATIENCE, Pair, Process, Runtime, Server, Service, dead_address,
-    reserved_address, skip_without, until,
+    deploy, reserved_address, skip_without, until,
 };
 use std::collections::BTreeSet;
 use std::fs;
@@ -267,7 +267,7 @@ impl Hosts {
 
     /// Runs `pico` with this hosts file and the DNS server at the IP address `server`.
     fn run_asking(&self, server: &str, on: &Runtime, args: &[&str]) -> Process {
-        Process::start(&args.join(" "), self.command(server, on).args(args))
+        deploy(self.command(server, on).args(args))
     }
 
     /// Returns the command for [`Self::run_asking`], without arguments.

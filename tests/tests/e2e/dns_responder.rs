@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(target_os = "linux")]
 
-use pico_shell::listen;
+use pico_io::sys::listen;
 use pico_sim::e2e::{PATIENCE, Runtime, Server, configure_network, dead_address, listening};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};

@@ -65,7 +65,7 @@ fn init_server_invite_login_and_http_give_a_trusted_url(on: &'static Runtime) {
     let invite = finish(pico("server", &["invite", "alice"]));
     finish(pico("laptop", &["login", &invite]));
     let service = Service::start("hello");
-    let mut agent = pico("laptop", &["http", &service.target()]);
+    let mut agent = pico("laptop", &["http", &service.target(), "--public"]);
     let url = agent.wait_for("the URL", |line| {
         line.split_whitespace().find(|word| word.starts_with("https://alice-")).map(String::from)
     });

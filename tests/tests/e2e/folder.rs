@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Response, Runtime, Server, until};
+use pico_sim::e2e::{Agent, Response, Runtime, Server, TOKEN, deploy, until};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::symlink;
@@ -195,10 +195,12 @@ fn config_reload_adds_a_password_protected_folder(on: &'static Runtime) {
     let users = one.write(".users", "ann:one\n");
     let [first, second] = [&first, &second].map(|file| file.strip_suffix("/f").unwrap());
     let upstream = server.upstream;
-    let before =
-        format!("connect.url: http://{upstream}\nlisteners:\n- {{endpoint: a, addr: {first}}}\n");
+    let before = format!(
+        "connect.url: http://{upstream}\nconnect.token: {TOKEN}\n\
+        listeners:\n- {{endpoint: a, addr: {first}, access.public: true}}\n"
+    );
     let config = one.write(".agent.yaml", &before);
-    let _agent = on.run(&["agent", "start", "--config", &config, "--watch"]);
+    let _agent = on.run_bare(&["agent", "start", "--config", &config, "--watch"]);
     let get = |endpoint, headers| {
         let mut client = server.client();
         client.head("GET", "/f", endpoint, headers);
@@ -245,7 +247,7 @@ fn folders_are_served_whenever_they_exist(on: &'static Runtime) {
     let mut command = on.command();
     command.args(["agent", "start", "--config"]).arg(&config);
     command.current_dir(config.with_file_name("dist"));
-    let mut agent = pico_sim::e2e::Process::start("pico", &mut command);
+    let mut agent = deploy(&mut command);
     agent.wait_for("a warning", |line| line.contains("cannot read the folder").then_some(()));
     let get = |endpoint, path| server.client().call("GET", path, endpoint, "");
     until("the folder that exists", || get("a", "/f").text() == "first");

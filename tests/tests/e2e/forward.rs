@@ -4,7 +4,8 @@
 
 use crate::tokens::{Folder, KEY, now, sign, sign_with};
 use pico_sim::e2e::{
-    Answer, Check, ConnectProxy, PATIENCE, Pattern, Process, Runtime, Server, dead_address, until,
+    Answer, Check, ConnectProxy, PATIENCE, Pattern, Process, Runtime, Server, add_settings,
+    dead_address, deploy, until,
 };
 use serde_json::{Value, json};
 use socket2::SockRef;
@@ -95,6 +96,7 @@ fn finish(socket: &TcpStream) {
 fn stdio(on: &Runtime, endpoint: &str, server: SocketAddr) -> Child {
     let mut command = on.command();
     command.args(["forward", endpoint, "--stdio", "--url", &format!("http://{server}")]);
+    add_settings(&mut command);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -280,7 +282,7 @@ fn ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token(on: &'sta
     let mut command = on.command();
     command.args(["forward", "--config", &file]).env_remove("no_proxy").env_remove("NO_PROXY");
     command.env_remove("https_proxy").env("HTTPS_PROXY", format!("http://{}", proxy.address));
-    let mut forward = Process::start("forward", &mut command);
+    let mut forward = deploy(&mut command);
     let [db, ssh] = ["db", "ssh"].map(|endpoint| port(&mut forward, endpoint));
     let ends = connect(db, &agents[0].1);
     assert!(proxy.request().starts_with("CONNECT pico.test:443 "));

@@ -15,10 +15,6 @@ pico_sim::once!(
 );
 
 fn flags_set_and_remove_headers(on: Pair) {
-    // Released agents have no header rules.
-    if !on.agent.run(&["http", "--help"]).wait().stdout.concat().contains("request-header") {
-        return;
-    }
     let (server, service) = (Server::start(on.server, &[]), Service::start("web"));
     let flags = [
         "--request-header=X-Api-Key: s3cret, b",

@@ -1,7 +1,7 @@
 //! Tests of clients and agents that violate the protocols. Each violation has a defined outcome,
 //! and the invalid data never reaches the service.
 
-use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, closing_answer};
+use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, TOKEN, closing_answer};
 
 pico_sim::once!(
     malformed_requests_are_rejected_on_the_proxy_and_upstream_ports,
@@ -69,7 +69,7 @@ fn truncated_request_is_never_treated_as_complete(on: Pair) {
 
 fn truncated_handshake_registers_no_tunnel(on: &'static Runtime) {
     let server = Server::start(on, &[]);
-    let handshake = handshake("/pico/v1/listener/cut", "pico.rpc.v1");
+    let handshake = agent_handshake("/pico/v1/listener/cut", "pico.rpc.v1");
     for cut in 0..handshake.len() {
         let answer = closing_answer(server.upstream, &handshake.as_bytes()[..cut]);
         assert!([0, 400, 408].contains(&status(&answer)), "{}", answer.escape_ascii());
@@ -80,7 +80,7 @@ fn truncated_handshake_registers_no_tunnel(on: &'static Runtime) {
 
 fn malformed_frame_closes_the_tunnel(on: &'static Runtime) {
     let server = Server::start(on, &[]);
-    let handshake = handshake("/pico/v1/listener/garbage", "pico.rpc.v1");
+    let handshake = agent_handshake("/pico/v1/listener/garbage", "pico.rpc.v1");
     let wrong: [&[u8]; 3] = [
         b"\xff\xff\xff\xff\xff\xff\xff\xff",
         // A masked text message, although tunnels accept only binary messages.
@@ -113,11 +113,14 @@ fn the_upstream_port_serves_one_path_and_one_subprotocol(on: &'static Runtime) {
         (got.status, got.code())
     };
     let code = |code: &str| code.to_owned();
-    assert_eq!(ask(&handshake("/", "pico.rpc.v1")), (404, code("not_found")));
-    assert_eq!(ask(&handshake("/pico/v2/listener/a", "pico.rpc.v1")), (404, code("not_found")));
+    assert_eq!(ask(&agent_handshake("/", "pico.rpc.v1")), (404, code("not_found")));
+    assert_eq!(
+        ask(&agent_handshake("/pico/v2/listener/a", "pico.rpc.v1")),
+        (404, code("not_found"))
+    );
     let listener = "/pico/v1/listener/a";
-    assert_eq!(ask(&handshake(listener, "chat")), (426, code("upgrade_required")));
-    let h2c = handshake(listener, "pico.rpc.v1").replace("websocket\r", "h2c, WebSocket\r");
+    assert_eq!(ask(&agent_handshake(listener, "chat")), (426, code("upgrade_required")));
+    let h2c = agent_handshake(listener, "pico.rpc.v1").replace("websocket\r", "h2c, WebSocket\r");
     assert_eq!(ask(&h2c), (426, code("upgrade_required")));
     let plain = format!("GET {listener} HTTP/1.1\r\nhost: localhost\r\n\r\n");
     assert_eq!(ask(&plain), (426, code("upgrade_required")));
@@ -125,7 +128,11 @@ fn the_upstream_port_serves_one_path_and_one_subprotocol(on: &'static Runtime) {
     assert_eq!(ask(&post), (405, code("method_not_allowed")));
     for id in ["a%20b", "%00", &"a".repeat(129), &"a".repeat(2000)] {
         let path = format!("/pico/v1/listener/{id}");
-        assert_eq!(ask(&handshake(&path, "pico.rpc.v1")), (400, code("invalid_endpoint")), "{id}");
+        assert_eq!(
+            ask(&agent_handshake(&path, "pico.rpc.v1")),
+            (400, code("invalid_endpoint")),
+            "{id}"
+        );
     }
 }
 
@@ -158,7 +165,7 @@ fn invalid_endpoint_id_is_rejected_with_400(on: Pair) {
 pub(crate) fn bare_agent(server: &Server, endpoint: &str) -> Client {
     let mut tunnel = Client::connect(server.upstream);
     let path = format!("/pico/v1/listener/{endpoint}");
-    tunnel.send(handshake(&path, "pico.rpc.v1")).expect("the write succeeds");
+    tunnel.send(agent_handshake(&path, "pico.rpc.v1")).expect("the write succeeds");
     let hello = b"\0\0\0\x0e\x01\x02\x01\x01\x03\x08\xc0\0\0\0\x40\0\0\0";
     // A 30-byte binary WebSocket message with an all-zero mask.
     let message = [&b"\x82\x9e\0\0\0\0"[..], hello, b"\x08\0\0\x08online? "];
@@ -175,4 +182,10 @@ pub(crate) fn handshake(path: &str, protocol: &str) -> String {
          sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
          sec-websocket-protocol: {protocol}\r\n\r\n"
     )
+}
+
+/// Like [`handshake`], with a token and a declaration as public.
+fn agent_handshake(path: &str, protocol: &str) -> String {
+    let headers = format!("\r\nauthorization: Bearer {TOKEN}\r\nx-pico-audience: public\r\n");
+    handshake(path, protocol).replacen("\r\n", &headers, 1)
 }

@@ -78,6 +78,9 @@ fn requests_cross_encrypted_links(on: Pair) {
     }
 }
 
+/// The response of a node that has not received the rules of its cluster.
+const NOT_JOINED: (u16, &str) = (503, "overloaded");
+
 fn node_with_a_different_key_cannot_join_and_logs_why(on: Pair) {
     let service = Service::start("secret");
     let mut first = node(on.server, "n1", &[ONE], &[]);
@@ -87,7 +90,7 @@ fn node_with_a_different_key_cannot_join_and_logs_why(on: Pair) {
     distrusts(&mut other.process, "the peer aborted the handshake");
     distrusts(&mut first.process, "cluster.keys and cluster.name match");
     let got = other.client().call("GET", "/", "web", "");
-    assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
+    assert_eq!((got.status, &*got.code()), NOT_JOINED);
 }
 
 fn nodes_with_and_without_keys_cannot_join_each_other(on: Pair) {
@@ -98,12 +101,12 @@ fn nodes_with_and_without_keys_cannot_join_each_other(on: Pair) {
     let plain = start(on.agent, "n2", &[], &[&first]);
     distrusts(&mut first.process, "the peer sent unencrypted data");
     let got = plain.client().call("GET", "/", "web", "");
-    assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
+    assert_eq!((got.status, &*got.code()), NOT_JOINED);
     // A node with keys cannot join a node without keys either.
     let mut keyed = start(on.server, "n3", &[ONE], &[&plain]);
     distrusts(&mut keyed.process, "the peer sent unencrypted data");
     let got = keyed.client().call("GET", "/", "web", "");
-    assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
+    assert_eq!((got.status, &*got.code()), NOT_JOINED);
 }
 
 /// A node together with its agent and service.

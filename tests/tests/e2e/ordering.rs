@@ -39,7 +39,7 @@ fn one_of_several_simultaneous_conditional_changes_succeeds(on: &'static Runtime
         ] {
             let all = race(&format!("PUT {path}"), "if-none-match: *\r\n", first, [201, 412, 412])?;
             let condition = format!("if-match: {}\r\n", all[0].1["etag"]);
-            race(&format!("PATCH {path}"), &condition, second, [200, 412, 412])?;
+            race(&format!("PATCH {path}?confirm=true"), &condition, second, [200, 412, 412])?;
         }
         let all = race("POST /tenants/t#/credentials", SAME_KEY, "", [201, 409, 409])?;
         assert_eq!(all[0].1["id"], all[1].1["id"]);

@@ -3,10 +3,10 @@
 #![cfg(unix)]
 
 use pico_core::Instant;
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{
     Agent, Client, Load, PATIENCE, Pace, Pair, Process, Relay, Runtime, Server, Service,
-    behind_time, dead_address, until,
+    behind_time, dead_address, deploy, until,
 };
 use std::io;
 use std::net::TcpListener;
@@ -264,7 +264,7 @@ fn start_agent_with_few_descriptors(on: &Runtime, server: &Server, service: &Ser
     let url = format!("http://{}", server.upstream);
     let mut command = on.command_with_descriptor_limit(48);
     command.args(["agent", "http", "a", &service.target(), "--connect.url", &url]);
-    let mut agent = Process::start("agent", &mut command);
+    let mut agent = deploy(&mut command);
     wait_until(&mut agent, " online ");
     agent
 }

@@ -3,7 +3,7 @@
 
 use crate::kit::Authority;
 use pico_sim::e2e::{
-    Answer, ConnectProxy, Process, Runtime, Server, Service, behind_time, dead_address,
+    Answer, ConnectProxy, Process, Runtime, Server, Service, behind_time, dead_address, deploy,
 };
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -43,7 +43,7 @@ fn agent(on: &Runtime, service: &str, args: &[&str], set: &[(&str, &str)]) -> Pr
     let mut command = on.command();
     without_variables(&mut command);
     command.args(["agent", "http", "a", service]).args(args).envs(set.iter().copied());
-    Process::start("agent", &mut command)
+    deploy(&mut command)
 }
 
 /// Waits for the agent to print a line that contains all of `words`.

@@ -1,8 +1,9 @@
 //! Tests of a single server's restart and of a cluster's outage (`spec/restart.md`).
 
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{
-    Agent, Client, Pair, Process, Response, Runtime, Scripted, Server, Service, dead_address, until,
+    Agent, Client, Pair, Process, Response, Runtime, Scripted, Server, Service, dead_address,
+    deploy, until,
 };
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -49,7 +50,7 @@ impl Site {
         command.arg(format!("--proxy.bind-addr={}", self.proxy));
         command.arg(format!("--upstream.bind-addr={}", self.upstream));
         command.arg("--drain-delay=0s").arg("--state-dir").arg(&self.state).args(more);
-        let mut server = Process::start("server", &mut command);
+        let mut server = deploy(&mut command);
         server.wait_for("readiness", |line| line.contains("ready").then_some(()));
         server
     }
@@ -204,7 +205,7 @@ fn server_adopts_the_ipv4_wildcard_of_a_socket_unit(on: &'static Runtime) {
     command.env("LISTEN_FDS_FIRST_FD", socket.as_raw_fd().to_string());
     command.args(["server", &format!("--proxy.bind-addr=:{port}")]);
     command.args(["upstream", "admin", "gossip"].map(|it| format!("--{it}.bind-addr=127.0.0.1:0")));
-    let mut server = Process::start("server", &mut command);
+    let mut server = deploy(&mut command);
     server.wait_for("readiness", |line| line.contains(r#""ready""#).then_some(()));
     let response = Client::connect(([127, 0, 0, 1], port).into()).call("GET", "/", "none", "");
     assert_eq!(response.code(), "no_upstream");

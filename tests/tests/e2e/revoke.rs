@@ -176,7 +176,8 @@ fn token_can_be_revoked_by_value_and_the_revocation_removed(on: &Runtime) {
     let folder = Folder::new();
     let (keys, kept) = (folder.write("keys", KEY), folder.write("revoked", ""));
     let auth = ["--proxy.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
-    let server = Server::start(on, &[&auth[..], &["--cluster.revocations-file", &kept]].concat());
+    let server =
+        Server::start_bare(on, &[&auth[..], &["--cluster.revocations-file", &kept]].concat());
     let leaked = sign(&json!({"aud": "pico-proxy", "exp": now() + 600, "endpoints": ["a"]}));
     let file = folder.write("leaked", &leaked);
     let unused = token("pico-upstream", 0);

@@ -2,7 +2,7 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Process, Response, Runtime, Server, Service, reserved_address, until};
+use pico_sim::e2e::{Agent, Response, Runtime, Server, Service, deploy, reserved_address, until};
 
 pico_sim::once!(
     flags_route_paths_to_services_and_folders,
@@ -109,7 +109,7 @@ fn pasted_routes_work(on: &'static Runtime) {
     command.args(["agent", "http", "a", &reserved_address().to_string(), "--connect.url", &url]);
     command.args(["--route", &format!("“/a={addr},strip-prefix”"), "--route", "/c=~/"]);
     command.args(["--route", &format!("‘/b’ = ‘{addr}’, strip-prefix = true")]);
-    let _agent = Process::start("agent", &mut command);
+    let _agent = deploy(&mut command);
     until("the endpoint", || get(&server, "/a").text() == "api");
     assert_eq!(["/b", "/c/"].map(|it| get(&server, it).text()), ["api", "home"]);
 }

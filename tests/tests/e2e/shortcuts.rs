@@ -52,10 +52,6 @@ fn busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent(on: Pair) {
     until("the shortcut to close", || {
         counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0")
     });
-    // Releases 0.1.0 and 0.1.1 log other messages. Both report version 0.1.0.
-    if on.agent.run(&["--version"]).wait().stdout[0].contains(" 0.1.0") {
-        return;
-    }
     for message in ["shortcut opened", "shortcut closed"] {
         let logged = |line: &str| line.contains(message) && line.contains(r#""kind":"spliced""#);
         first.process.wait_for(message, |line| logged(line).then_some(()));

@@ -41,7 +41,8 @@ fn second_sigterm_aborts_the_drain(on: Pair) {
 fn sighup_before_or_during_a_drain_aborts_no_request(on: Pair) {
     let service = Service::start("slow");
     // With one worker, as in the agent, the thread that handles signals also carries the call.
-    let server = Server::start(on.server, &["--drain-delay", "0s", "--workers", "1"]);
+    // The server has no key file, which SIGHUP would reload.
+    let server = Server::start_bare(on.server, &["--drain-delay", "0s", "--workers", "1"]);
     let agent = Agent::start(on.agent, &server, "slow", &service.target());
     let mut client = server.client();
     let mut writer = client.writer();

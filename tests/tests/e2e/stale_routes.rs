@@ -5,7 +5,7 @@
 use crate::cluster::{node, wait_until_served};
 use crate::hostile::bare_agent;
 use pico_core::Instant;
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, until};
 use std::thread;
 use std::time::Duration;

@@ -4,7 +4,7 @@
 
 use crate::tokens::{Folder, KEY, now, sign};
 use pico_sim::e2e::{
-    Check, PATIENCE, Pattern, Process, Runtime, Server, affordable, closing_answer, until,
+    Check, PATIENCE, Pattern, Process, Runtime, Server, TOKEN, affordable, closing_answer, until,
 };
 use serde_json::json;
 use socket2::SockRef;
@@ -38,10 +38,15 @@ fn agent(on: &Runtime, server: &Server, more: &[&str]) -> (Process, TcpListener)
 }
 
 /// Opens a connection with CONNECT. Returns the client's end and the service's end.
-fn connect(proxy: SocketAddr, service: &TcpListener, headers: &str) -> [TcpStream; 2] {
+fn connect(proxy: SocketAddr, service: &TcpListener, token: &str) -> [TcpStream; 2] {
     let mut client = TcpStream::connect(proxy).unwrap();
     client.set_read_timeout(Some(PATIENCE)).unwrap();
-    client.write_all(format!("CONNECT db:1 HTTP/1.0\r\n{headers}\r\n").as_bytes()).unwrap();
+    client
+        .write_all(
+            format!("CONNECT db:1 HTTP/1.0\r\nProxy-Authorization: Bearer {token}\r\n\r\n")
+                .as_bytes(),
+        )
+        .unwrap();
     let expected = "HTTP/1.1 200 Connection established\r\n\r\n";
     assert_eq!(read(&client, expected.len()), expected);
     let (local, _) = service.accept().unwrap();
@@ -74,7 +79,7 @@ fn data_and_half_closes_cross_two_nodes(on: &'static Runtime) {
         String::from_utf8_lossy(&closing_answer(entry.admin, request)).contains("\"tcp\"")
     });
     for first in 0..2 {
-        let ends = connect(entry.proxy, &service, "");
+        let ends = connect(entry.proxy, &service, TOKEN);
         let (from, to) = (ends[0].local_addr().unwrap(), entry.proxy);
         let header =
             format!("PROXY TCP4 {} {} {} {}\r\n", from.ip(), to.ip(), from.port(), to.port());
@@ -114,15 +119,15 @@ fn a_reset_or_a_dead_process_resets_both_ends(on: &'static Runtime) {
     let mut server = Server::start(on, &[]);
     let (mut first, service) = agent(on, &server, &[]);
     for side in 0..2 {
-        let mut ends = Vec::from(connect(server.proxy, &service, ""));
+        let mut ends = Vec::from(connect(server.proxy, &service, TOKEN));
         SockRef::from(&ends.remove(side)).set_linger(Some(Duration::ZERO)).unwrap();
         assert_reset(&ends[0]);
     }
-    let ends = connect(server.proxy, &service, "");
+    let ends = connect(server.proxy, &service, TOKEN);
     first.kill();
     ends.iter().for_each(assert_reset);
     let (_second, service) = agent(on, &server, &[]);
-    let ends = connect(server.proxy, &service, "");
+    let ends = connect(server.proxy, &service, TOKEN);
     server.process.kill();
     ends.iter().for_each(assert_reset);
 }
@@ -131,7 +136,7 @@ fn tcp_connections_are_not_bound_by_the_request_stream_limit(on: &'static Runtim
     let server = Server::start(on, &[]);
     let (_agent, service) = agent(on, &server, &["--connect.limit.streams", "8"]);
     let count = affordable(1100);
-    let all: Vec<_> = (0..count).map(|_| connect(server.proxy, &service, "")).collect();
+    let all: Vec<_> = (0..count).map(|_| connect(server.proxy, &service, TOKEN)).collect();
     for [client, local] in &all {
         (&*client).write_all(b"x").unwrap();
         assert_eq!(read(local, 1), "x");
@@ -148,10 +153,8 @@ fn revoking_a_token_resets_its_connections(on: &'static Runtime) {
         let (iat, exp) = (now() - 5, now() + 600);
         sign(&json!({"aud": audience, "sub": subject, "iat": iat, "exp": exp, "endpoints": ["db"]}))
     };
-    let [revoked, other] = ["ann", "bob"].map(|subject| {
-        let header = format!("Proxy-Authorization: Bearer {}\r\n", token("pico-proxy", subject));
-        connect(server.proxy, &service, &header)
-    });
+    let [revoked, other] = ["ann", "bob"]
+        .map(|subject| connect(server.proxy, &service, &token("pico-proxy", subject)));
     let file = folder.write("admin", &token("pico-admin", "operator"));
     let url = format!("http://{}", server.admin);
     let ended = on.run(&["revoke", "subject", "ann", "--url", &url, "--token-file", &file]).wait();

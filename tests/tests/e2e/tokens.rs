@@ -4,7 +4,7 @@
 use crate::issuer::{Signer, Source};
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
 use serde_json::{Value, json};
 use std::fs;
@@ -382,7 +382,9 @@ fn ask(client: &mut Client, endpoint: &str, shown: &str) -> (u16, &'static str) 
 
 fn agent(on: &Runtime, to: &Server, endpoint: &str, service: &Service, more: &[&str]) -> Process {
     let (target, url) = (service.target(), format!("http://{}", to.upstream));
-    on.run(&[&["agent", "http", endpoint, &target, "--connect.url", &url], more].concat())
+    on.run_bare(
+        &[&["agent", "http", endpoint, &target, "--public", "--connect.url", &url], more].concat(),
+    )
 }
 
 fn wait_for(process: &mut Process, word: &str) {

@@ -17,7 +17,7 @@ fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
     let (target, url) = (service.target(), format!("http://{}", local.upstream));
     let token = folder.write("token", &own("pico-upstream", &["web"], 600));
     let plain = ["agent", "http", "web", &target, "--connect.url", &url];
-    let mut agent = on.agent.run(&[&plain[..], &["--connect.token-file", &token]].concat());
+    let mut agent = on.agent.run_bare(&[&plain[..], &["--connect.token-file", &token]].concat());
     agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
     let shown = own("pico-proxy", &["web"], 600);
     let loads = loads(&local, &format!("x-pico-authorization: Bearer {shown}\r\n"));
@@ -31,7 +31,7 @@ fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
         let counters = load.stop();
         assert!(counters.failed.is_empty(), "{counters:?}");
     }
-    let mut stranger = on.agent.run(&plain);
+    let mut stranger = on.agent.run_bare(&plain);
     stranger.wait_for("the agent to be rejected", |line| {
         line.contains("unauthenticated").then_some(())
     });

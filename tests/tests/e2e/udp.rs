@@ -4,7 +4,8 @@
 
 use super::tokens::Folder;
 use pico_sim::e2e::{
-    Browser, Client, Process, Runtime, Server, Service, dead_address, listening, until, until_some,
+    Browser, Client, Process, Runtime, Server, Service, TOKEN, dead_address, listening, until,
+    until_some,
 };
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
@@ -183,7 +184,11 @@ fn open_flows_and_connections_are_recent_clients(on: &Runtime) {
         .map(|arguments| agent(on, &server, &arguments));
     exchange(&client(port), b"hi", b"hi");
     let mut connection = server.client();
-    connection.send("CONNECT db:1 HTTP/1.1\r\nhost: db:1\r\n\r\n").unwrap();
+    connection
+        .send(format!(
+            "CONNECT db:1 HTTP/1.1\r\nhost: db:1\r\nproxy-authorization: Bearer {TOKEN}\r\n\r\n"
+        ))
+        .unwrap();
     assert_eq!(connection.next_head().word(1), "200");
     until("both clients", || {
         let text = Client::connect(server.admin).call("GET", "/status/clients", "", "").text();

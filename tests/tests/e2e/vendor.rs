@@ -73,7 +73,7 @@ fn vendor_manages_a_customer_from_onboarding_to_removal(on: &'static Runtime) {
         days.map(|day| day["requests"].as_u64().unwrap()).sum::<u64>() == vendor.served.get()
     });
 
-    vendor.call("DELETE /tenants/acme", &Value::Null);
+    vendor.call("DELETE /tenants/acme?confirm=true", &Value::Null);
     until("the certificate to be withdrawn", || vendor.visit() == [0; 3]);
     for list in ["tenants", "rules", "domains"] {
         assert_eq!(vendor.call(&format!("GET /{list}"), &Value::Null)[list], json!([]));

@@ -46,7 +46,7 @@ fn ca_of_an_invite_is_trusted_only_for_its_server(on: &'static Runtime) {
     let (variable, port) = (("PICO_CONNECT_TOKEN", &*invite), server.proxy.port());
 
     let mut agent =
-        start(&job, &format!("http https://localhost:{port} --name a --json"), variable);
+        start(&job, &format!("http https://localhost:{port} --name a --public --json"), variable);
     wait_for(&mut agent, "\"online\"");
     assert_eq!(server.client().call("GET", "/", "alice-a", "").status, 502);
     wait_for(&mut agent, "certificate_untrusted");

@@ -164,11 +164,12 @@ fn cluster_certificate_and_port_failures_are_reported(on: &'static Runtime) {
     let [host, laptop] = ["ill-host", "ill-laptop"].map(|name| Machine::new(on, name));
     let join = format!("cluster: {{ join: ['{}'], join-timeout: 10ms }}", dead_address());
     let mut server = host.serve("pico.test", &join);
-    server.process.wait_for("readiness", |line| line.contains("ready, alone").then_some(()));
+    server.process.wait_for("the warning", |line| {
+        line.contains("waiting for the cluster's rules").then_some(())
+    });
     let dns = dns(&[DOMAIN, WILDCARD]);
     let run = doctor(&host, dns);
-    fails(&run, "Cluster", "cluster.join");
-    assert!(run.out.contains("no answer from"), "level 2 would close this node: {run:?}");
+    fails(&run, "Cluster Tunnel", "cluster.join");
     fs::remove_file(host.path("ca.pem")).unwrap();
     laptop.log_in(&host, "alice");
     fails(&doctor(&host, dns), "Certificate Cluster", "ca.pem");

@@ -17,7 +17,7 @@ pico_sim::once!(
     tcp_and_forward_commands_use_the_login_profile,
     plain_names_keep_self_service_and_status_shows_who_may_connect,
     refused_invite_creates_no_tenant,
-    error_of_the_node_leads_to_a_signed_token_only_at_level_1,
+    error_of_the_node_does_not_lead_to_a_signed_token,
     only_the_operator_and_admins_see_the_status,
     found_configuration_selects_an_admin_port_only_on_this_machine,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
@@ -48,7 +48,7 @@ fn an_invited_user_exposes_a_service_under_a_stable_name(on: &'static Runtime) {
     let mut names = Vec::new();
     for _ in 0..2 {
         laptop.log_in(&host, "alice");
-        let mut agent = laptop.start(&format!("http {port}"));
+        let mut agent = laptop.start(&format!("http {port} --public"));
         let name = online(&mut agent);
         let url = format!("https://{name}.localhost:{}", server.proxy.port());
         agent.wait_for("the profile", |line| line.contains("alice@localhost").then_some(()));
@@ -313,11 +313,13 @@ fn plain_names_keep_self_service_and_status_shows_who_may_connect(on: &'static R
     let server = host.serve("localhost", "state-dir: state\nproxy.tenant-api: true\n");
     let service = Service::start("git");
     laptop.log_in(&host, "alice --plain-names");
-    let _agents = [("git", ""), ("wiki", "--basic-auth ann:sesame")].map(|(name, flags)| {
-        let mut agent = laptop.start(&format!("http {} --name {name} {flags}", service.target()));
-        assert_eq!(online(&mut agent), name);
-        agent
-    });
+    let _agents =
+        [("git", "--public"), ("wiki", "--basic-auth ann:sesame")].map(|(name, flags)| {
+            let mut agent =
+                laptop.start(&format!("http {} --name {name} {flags}", service.target()));
+            assert_eq!(online(&mut agent), name);
+            agent
+        });
     let shows = |name: &str, access: &str| {
         let url = format!("https://{name}.localhost:{}", server.proxy.port());
         laptop.run("status").ok().lines().any(|it| it.contains(&url) && it.ends_with(access))
@@ -338,7 +340,7 @@ fn plain_names_keep_self_service_and_status_shows_who_may_connect(on: &'static R
 
 fn refused_invite_creates_no_tenant(on: &'static Runtime) {
     let host = Machine::new(on, "second-holder-host");
-    let _server = host.serve("localhost", "state-dir: state\nsecurity-level: 2\n");
+    let _server = host.serve("localhost", "state-dir: state\n");
     for count in 1..=2 {
         host.run("invite alice --plain-names").ok();
         let list = host.json("credential list alice");
@@ -349,17 +351,14 @@ fn refused_invite_creates_no_tenant(on: &'static Runtime) {
     assert!(host.run("tenant show bob").err.contains("not_found"));
 }
 
-fn error_of_the_node_leads_to_a_signed_token_only_at_level_1(on: &'static Runtime) {
+fn error_of_the_node_does_not_lead_to_a_signed_token(on: &'static Runtime) {
     let host = Machine::new(on, "failing-host");
     let _server = host.serve("localhost", "state-dir: state\n");
     // The node rejects requests that are signed with another key.
     std::fs::write(host.path("other.keys"), host.run("keygen").ok()).unwrap();
     let configuration = std::fs::read_to_string(host.path("pico.yaml")).unwrap();
     let configuration = configuration.replace("tokens.keys", "other.keys");
-    for (level, code) in [(1, 0), (2, 1)] {
-        let text = format!("{configuration}security-level: {level}\n");
-        std::fs::write(host.path("other.yaml"), text).unwrap();
-        let run = host.run("invite bob --config other.yaml");
-        assert_eq!((run.code, run.out.is_empty()), (Some(code), code == 1), "{run:?}");
-    }
+    std::fs::write(host.path("other.yaml"), configuration).unwrap();
+    let run = host.run("invite bob --config other.yaml");
+    assert!(run.code == Some(1) && run.out.is_empty(), "{run:?}");
 }

@@ -54,7 +54,7 @@ fn tenant_commands_change_only_the_named_settings(on: &'static Runtime) {
     assert!(host.run("credentials ls acme").ok().contains("\\u001b[2J"));
     let error = host.run(&format!("credential delete acme {token}")).refused("hex");
     assert!(!error.contains(token.trim()));
-    let run = host.run("tenant rm acme");
+    let run = host.run("tenant rm acme --yes");
     assert!(run.err.contains("pico revoke subject acme"), "{run:?}");
     assert_eq!(run.ok().lines().count(), 1);
     assert!(host.run("tenant show acme").err.contains("not_found"));
@@ -80,8 +80,8 @@ fn command_that_changes_nothing_says_so(on: &'static Runtime) {
         &format!("credential set acme {id} --description ci"),
         &format!("credential delete acme {id}"),
         "rule set acme-api --allow group:cn=a,ou=b,group:c --paths /a",
-        "rule set acme-api --unset paths",
-        "rule delete acme-api",
+        "rule set acme-api --unset paths --yes",
+        "rule delete acme-api --yes",
         "domain add shop.test acme-api",
         "domain remove shop.test",
         "tenant delete acme",
@@ -94,7 +94,7 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let (host, server) = serve(on, "rule-host", "");
     host.run("rule set acme-* --methods GET").ok();
     let run = Run::of(&mut host.command("rule set acme-api --user ann --paths /a,/b"), "se same\n");
-    assert!(run.code == Some(0) && run.err.contains("acme-*"), "{run:?}");
+    assert!(run.code == Some(0) && run.out.contains("methods      inherited"), "{run:?}");
     let rule = host.json("rule set acme-api --user bob:x --networks 127.0.0.0/8");
     assert_eq!([&rule["users"], &rule["paths"]], [&json!(["ann", "bob"]), &json!(["/a", "/b"])]);
 
@@ -117,7 +117,7 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
         client.head("GET", "/a", "acme-api", &format!("authorization: Basic {encoded}\r\n"));
         assert_eq!(client.response("GET").code(), code);
     }
-    let rule = host.json("rule set acme-api --unset users,paths");
+    let rule = host.json("rule set acme-api --unset users,paths --yes");
     assert!(rule["access"].is_null() && rule["paths"].is_null() && rule["networks"].is_array());
 
     host.run("rule set acme-api --allow *@x.org,group:ops --public-paths /a --cors-preflight").ok();
@@ -125,7 +125,8 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let keys = ["access", "allow", "public-paths", "cors-preflight"].map(|key| &rule[key]);
     assert_eq!(json!(keys), json!(["login", ["*@x.org", "group:ops"], null, true]));
     assert!(rule["warnings"].to_string().contains("login.issuer"));
-    assert!(host.run("rule set acme-api --unset allow").err.contains("login + some networks ->"));
+    let run = host.run("rule set acme-api --unset allow --yes");
+    assert!(run.err.contains("login + some networks + some requests ->"), "{run:?}");
     assert!(host.json("rule show acme-api")["access"].is_null());
 }
 
@@ -202,9 +203,10 @@ fn commands_take_nothing_from_an_existing_tenant(on: &'static Runtime) {
         ("tenant create acme --new", 0),
         ("tenant create acme --new", 1),
         ("domain add shop.test acme", 0),
-        ("domain add shop.test acme-api", 0),
-        ("domain add SHOP.test bob-api", 1),
-        ("domain add shop.test bob-api --move", 0),
+        ("domain add shop.test acme-api", 1),
+        ("domain add shop.test acme-api --yes", 0),
+        ("domain add SHOP.test bob-api --yes", 1),
+        ("domain add shop.test bob-api --move --yes", 0),
     ] {
         assert_eq!(host.run(command).code, Some(code), "{command}");
     }

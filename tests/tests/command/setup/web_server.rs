@@ -142,7 +142,7 @@ impl Host {
     fn expose(&self, service: &Service) -> Process {
         let invite = self.machine.run("invite alice").ok();
         Run::of(&mut self.user("login"), &invite).ok();
-        let command = &mut self.user(&format!("http {} --name web", service.target()));
+        let command = &mut self.user(&format!("http {} --name web --public", service.target()));
         let mut agent = Process::start("agent", command);
         let is_url = |word: &str| word == "https://alice-web.pico.test";
         agent.wait_for("the URL", |line| line.split_whitespace().any(is_url).then_some(()));

@@ -2,7 +2,9 @@
 
 use super::super::Run;
 use super::Host;
-use pico_sim::e2e::{Process, Runtime, Server, Service, reserved_address, until, until_slowly};
+use pico_sim::e2e::{
+    Process, Runtime, Server, Service, TOKEN, deploy, reserved_address, until, until_slowly,
+};
 use serde_json::Value;
 use std::net::TcpListener;
 use std::{fs, io};
@@ -30,7 +32,7 @@ fn a_supervised_agent_keeps_its_password_and_drains(on: &'static Runtime) {
     let (server, service) = (Server::start(on, &["--workers", "1"]), Service::start("shop"));
     host.run(&format!(
         "install --manager launchd --system http {} --name shop --basic-auth a:b --connect.url \
-         http://{}",
+         http://{} --connect.token {TOKEN}",
         service.target(),
         server.upstream
     ))
@@ -59,7 +61,9 @@ fn a_supervised_agent_keeps_its_password_and_drains(on: &'static Runtime) {
 
 fn a_new_token_does_not_rename_a_service(on: &'static Runtime) {
     let host = Host::new(on, "renamed");
-    let server = Server::start(on, &["--workers", "1"]);
+    // The server ignores tokens, so it accepts whichever name the service requests.
+    let state = format!("--state-dir={}", host.0.path("state").display());
+    let server = Server::start_bare(on, &["--workers", "1", &state]);
     let service = Service::start("vault");
     let log_in = |pattern: &str| {
         let claims = serde_json::json!({ "sub": "alice", "endpoints": [pattern] });
@@ -68,8 +72,10 @@ fn a_new_token_does_not_rename_a_service(on: &'static Runtime) {
         host.0.run(&format!("login --url http://{} --token-file token", server.upstream))
     };
     log_in("*").ok();
-    let install =
-        format!("install --manager launchd --system http {} --name vault", service.target());
+    let install = format!(
+        "install --manager launchd --system http {} --name vault --public",
+        service.target()
+    );
     host.run(&install).ok();
     assert!(log_in("alice-*").err.contains("warning"));
     host.run(&format!("{install} --replace")).refused("alice-vault");
@@ -89,8 +95,10 @@ fn status_follows_the_endpoints_of_a_supervised_agent(on: &'static Runtime) {
     let server =
         Server::start(on, &["--workers", "1", "--proxy.public-url", "https://*.example.com"]);
     let app = reserved_address();
-    let command =
-        format!("http {app} --name shop --basic-auth a:b --connect.url http://{}", server.upstream);
+    let command = format!(
+        "http {app} --name shop --basic-auth a:b --connect.url http://{} --connect.token {TOKEN}",
+        server.upstream
+    );
     let _supervisor = supervise(&host, on, &command);
     let shows = |words: &[&str]| {
         let out = host.run("status it --manager launchd").ok();
@@ -113,7 +121,7 @@ fn status_shows_a_rejected_configuration_before_and_after_a_restart(on: &'static
     let host = Host::new(on, "rejected");
     let server = Server::start(on, &["--workers", "1"]);
     let valid = format!(
-        "connect.url: http://{}\nlisteners: [{{ endpoint: a, addr: 9 }}]\n",
+        "connect.url: http://{}\nconnect.token: {TOKEN}\nlisteners: [{{ endpoint: a, addr: 9 }}]\n",
         server.upstream
     );
     host.write("agent.yaml", &valid);
@@ -121,7 +129,7 @@ fn status_shows_a_rejected_configuration_before_and_after_a_restart(on: &'static
     let status = || host.run("status it --manager launchd").out;
     until_slowly("the endpoint", || status().contains(" online"));
     host.write("agent.yaml", &format!("{valid}unknown: 1\n"));
-    until_slowly("the error", || status().contains("agent.yaml:3"));
+    until_slowly("the error", || status().contains("agent.yaml:4"));
     assert!(status().contains(" online"));
 
     supervisor.terminate();
@@ -131,7 +139,7 @@ fn status_shows_a_rejected_configuration_before_and_after_a_restart(on: &'static
         Process::start("supervisor", on.command().args(["service", "run"]).arg(directory));
     until_slowly("the failed start", || {
         let status = status();
-        status.contains("agent.yaml:3") && !status.contains("Endpoint")
+        status.contains("agent.yaml:4") && !status.contains("Endpoint")
     });
 }
 
@@ -157,8 +165,11 @@ fn installation_names_a_port_that_is_in_use(on: &'static Runtime) {
 fn a_service_stops_although_a_response_never_ends(on: &'static Runtime) {
     let host = Host::new(on, "grace");
     let (server, service) = (Server::start(on, &["--workers", "1"]), Service::start("shop"));
-    let command =
-        format!("http {} --name shop --connect.url http://{}", service.target(), server.upstream);
+    let command = format!(
+        "http {} --name shop --public --connect.url http://{} --connect.token {TOKEN}",
+        service.target(),
+        server.upstream
+    );
     let supervisor = supervise(&host, on, &command);
     until("the endpoint", || server.client().call("GET", "/", "shop", "").status == 200);
     let mut client = server.client();
@@ -184,8 +195,7 @@ fn an_agent_service_reloads_on_request(on: &'static Runtime) {
     let unit = host.run("install --user --dry-run --config agent.yaml").ok();
     assert!(unit.contains("ExecReload=/bin/kill -HUP"), "{unit}");
     let mut command = host.0.command("agent start --config agent.yaml");
-    let agent =
-        Process::start("agent", command.env("PICO_DAEMON_STATUS_FILE", host.0.path("status")));
+    let agent = deploy(command.env("PICO_DAEMON_STATUS_FILE", host.0.path("status")));
     until("the first endpoint", || is_online("one"));
     write("two");
     agent.hang_up();
