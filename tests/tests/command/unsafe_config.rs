@@ -3,23 +3,23 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Runtime, Server, deploy, until_slowly};
+use pico_sim::e2e::{Runtime, Server, dead_address, until_slowly};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 
 pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
-    blank_security_setting_in_a_file_or_variable_causes_a_warning,
-    empty_value_that_opens_more_is_reported,
-    ignored_guard_is_named_and_is_an_error_at_level_two,
-    agent_with_an_empty_variable_exits_at_level_two,
+    blank_security_setting_in_a_file_or_variable_is_an_error,
+    empty_value_that_opens_more_is_an_error,
+    ignored_guard_is_named_and_is_an_error,
+    agent_with_an_empty_variable_exits,
     variables_with_another_purpose_are_not_reported,
     denylist_that_becomes_empty_is_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     unauthenticated_agents_beyond_loopback_cause_a_warning,
-    unauthenticated_agents_on_the_proxy_port_are_an_error_at_level_two,
+    unauthenticated_agents_on_the_proxy_port_are_an_error,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
     text_from_a_web_page_is_named_in_files_of_keys_and_networks,
     secret_given_as_a_file_name_is_not_printed,
@@ -85,7 +85,7 @@ fn an_empty_flag_for_a_security_setting_is_an_error(on: &'static Runtime) {
     }
 }
 
-fn blank_security_setting_in_a_file_or_variable_causes_a_warning(on: &'static Runtime) {
+fn blank_security_setting_in_a_file_or_variable_is_an_error(on: &'static Runtime) {
     let folder = Folder::new(on, "blank");
     for (config, rules, warning) in [
         ("upstream.auth.keys-file:", "", "1:1: upstream.auth.keys-file is empty"),
@@ -101,76 +101,69 @@ fn blank_security_setting_in_a_file_or_variable_causes_a_warning(on: &'static Ru
         ),
     ] {
         let (code, output) = folder.check(config, rules);
-        assert!(code == 0 && output.contains(warning), "{config}: {output}");
+        assert!(code == 2 && output.contains(warning), "{config}: {output}");
     }
     let (show, blank) = (["config", "show", "server"], [("PICO_ADMIN_AUTH_KEYS_FILE", "")]);
     let (code, output) = folder.run(&show, &blank);
-    assert!(code == 0 && output.contains("warning: PICO_ADMIN_AUTH_KEYS_FILE"), "{output}");
+    assert!(code == 2 && output.contains("PICO_ADMIN_AUTH_KEYS_FILE"), "{output}");
     folder.check("admin.auth.keys-file: keys\nproxy:\nupstream.bind-addr: 127.0.0.1:1", "");
     let set_elsewhere = folder.run(&[&show[..], &["--config", "pico.yaml"]].concat(), &blank);
     assert_eq!(set_elsewhere, (0, String::new()));
 }
 
-fn empty_value_that_opens_more_is_reported(on: &'static Runtime) {
+fn empty_value_that_opens_more_is_an_error(on: &'static Runtime) {
     let folder = Folder::new(on, "empty");
-    for (config, expected) in [
-        ("proxy.bind-addr:", 0),
-        ("proxy.bind-addr: ${EMPTY}", 0),
-        ("admin.bind-addr: ${EMPTY}:8003", 0),
-        ("proxy.tcp: [{bind-addr: '${EMPTY}:2222', endpoint: a}]", 0),
-        ("proxy.quota.address.requests: ${EMPTY}", 0),
-        ("proxy.public-url: ${EMPTY}", 0),
-        ("listeners: [{endpoint: a, addr: 1, access.paths: '/${EMPTY}*'}]", 0),
-        ("listeners: [{endpoint: a, addr: './${EMPTY}'}]", 2),
+    for config in [
+        "proxy.bind-addr:",
+        "proxy.bind-addr: ${EMPTY}",
+        "admin.bind-addr: ${EMPTY}:8003",
+        "proxy.tcp: [{bind-addr: '${EMPTY}:2222', endpoint: a}]",
+        "proxy.quota.address.requests: ${EMPTY}",
+        "proxy.public-url: ${EMPTY}",
+        "listeners: [{endpoint: a, addr: 1, access.paths: '/${EMPTY}*'}]",
+        "listeners: [{endpoint: a, addr: './${EMPTY}'}]",
     ] {
         let (code, output) = folder.check(config, "");
-        assert!(code == expected && output.contains("is empty"), "{config}: {output}");
+        assert!(code == 2 && output.contains("is empty"), "{config}: {output}");
     }
     assert!(!folder.check("admin.bind-addr: ${EMPTY:}:8003", "").1.contains("is empty"));
     for variable in ["PICO_CONFIG", "PICO_PROXY_BIND_ADDR"] {
         let (code, output) = folder.run(&["config", "show", "server"], &[(variable, "")]);
-        assert!(code == 0 && output.contains(variable), "{output}");
+        assert!(code == 2 && output.contains(variable), "{output}");
     }
 }
 
-fn ignored_guard_is_named_and_is_an_error_at_level_two(on: &'static Runtime) {
+fn ignored_guard_is_named_and_is_an_error(on: &'static Runtime) {
     let folder = Folder::new(on, "ignored");
     for (command, variable, value, expected) in [
-        ("server", "PICO_PROXY_AUTH_KEY_FILE", "keys", 0),
-        ("server --security-level=2", "PICO_PROXY_AUTH_KEY_FILE", "keys", 2),
-        ("server --security-level=2", "pico_proxy_auth_keys_file", "keys", 2),
-        ("server --security-level=2", "PICO_PROXY_AUTH_KEYS_FILE", "", 2),
-        ("server --security-level=2", "PICO_PROXY_BIND_ADDR", "", 2),
-        ("server --security-level=2", "PICO_WORKER", "1", 0),
+        ("server", "PICO_PROXY_AUTH_KEY_FILE", "keys", 2),
+        ("server", "pico_proxy_auth_keys_file", "keys", 2),
+        ("server", "PICO_PROXY_AUTH_KEYS_FILE", "", 2),
+        ("server", "PICO_PROXY_BIND_ADDR", "", 2),
+        ("server", "PICO_WORKER", "1", 0),
         ("server", "PICO_SECURITY_LEVEL", "", 2),
         ("server", "PICO_SECURTY_LEVEL", "2", 2),
-        ("agent", "PICO_SERVICE_ACCESS_USER_FILE", "keys", 0),
-        ("agent", "PICO_BASICAUTH", "a:b", 0),
+        ("agent", "PICO_SERVICE_ACCESS_USER_FILE", "keys", 2),
+        ("agent", "PICO_BASICAUTH", "a:b", 2),
         ("agent", "PICO_PASSWORD", "b", 0),
-        ("agent", "PICO_PRIVAT", "true", 0),
+        ("agent", "PICO_PRIVAT", "true", 2),
     ] {
         let arguments: Vec<_> = ["config", "show"].into_iter().chain(command.split(' ')).collect();
         let (code, output) = folder.run(&arguments, &[(variable, value)]);
         assert!(code == expected && output.contains(variable), "{command} {variable}: {output}");
     }
-    for config in [
-        "security-level:",
-        "security-level: ${EMPTY}",
-        "security-level: 2\nadmin.bind-addr: ${EMPTY}:8003",
-    ] {
+    for config in ["security-level:", "security-level: ${EMPTY}", "admin.bind-addr: ${EMPTY}:8003"]
+    {
         assert_eq!(folder.check(config, "").0, 2, "{config}");
     }
 }
 
-fn agent_with_an_empty_variable_exits_at_level_two(on: &'static Runtime) {
-    let server = Server::start(on, &[]);
-    let url = format!("http://{}", server.upstream);
+fn agent_with_an_empty_variable_exits(on: &'static Runtime) {
+    let folder = Folder::new(on, "empty-variable");
+    let url = format!("--connect.url=http://{}", dead_address());
     for variable in ["PICO_SERVICE_ACCESS_USERS_FILE", "PICO_CONFIG"] {
-        let mut command = on.command();
-        command.args(["http", "1", "--json", "--connect.url", &url]).env(variable, "");
-        let ended = deploy(&mut command).wait();
-        assert!(!ended.status.success(), "{ended:?}");
-        assert!(ended.stdout.concat().contains("setting_ignored"), "{ended:?}");
+        let (code, errors) = folder.run(&["http", "1", &url], &[(variable, "")]);
+        assert!(code == 2 && errors.contains(variable), "{errors}");
     }
 }
 
@@ -266,7 +259,7 @@ fn unauthenticated_agents_beyond_loopback_cause_a_warning(on: &'static Runtime) 
     }
 }
 
-fn unauthenticated_agents_on_the_proxy_port_are_an_error_at_level_two(on: &'static Runtime) {
+fn unauthenticated_agents_on_the_proxy_port_are_an_error(on: &'static Runtime) {
     let folder = Folder::new(on, "proxy-agents");
     folder.run(&["cert", "server", "a"], &[]);
     let mtls = "--proxy.tls.cert a.pem --proxy.tls.key a.key --proxy.tls.client-ca ca.pem";
@@ -279,15 +272,12 @@ fn unauthenticated_agents_on_the_proxy_port_are_an_error_at_level_two(on: &'stat
         ("--upstream.auth.keys-file keys", false),
         (mtls, false),
     ] {
-        for level in [1, 2] {
-            let command =
-                format!("config show server --security-level {level} --proxy.agents true {flags}");
-            let arguments: Vec<_> = command.split_whitespace().collect();
-            let (code, output) = folder.run(&arguments, &[]);
-            let is_reported = output.contains("the proxy port accepts agents without");
-            let expected = if is_open && level == 2 { 2 } else { 0 };
-            assert_eq!((code, is_reported), (expected, is_open), "{command}: {output}");
-        }
+        let command = format!("config show server --proxy.agents true {flags}");
+        let arguments: Vec<_> = command.split_whitespace().collect();
+        let (code, output) = folder.run(&arguments, &[]);
+        let is_reported = output.contains("the proxy port accepts agents without");
+        let expected = if is_open { 2 } else { 0 };
+        assert_eq!((code, is_reported), (expected, is_open), "{command}: {output}");
     }
 }
 

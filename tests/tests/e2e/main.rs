@@ -79,6 +79,7 @@ mod token_checks;
 mod tokens;
 mod tokens_switch;
 mod traffic;
+mod trial;
 mod udp;
 mod udp_unsupported;
 mod unix_sockets;

@@ -109,7 +109,7 @@ fn working_setup_passes_on_the_server_and_on_the_client(on: &'static Runtime) {
     ] {
         let run = doctor(machine, dns);
         assert_eq!(checks(&run, "ok").join(" "), passed, "{run:?}");
-        assert_eq!(checks(&run, "note") == ["Security"], passed.contains("Config"), "{run:?}");
+        assert_eq!(checks(&run, "note"), [""; 0], "{run:?}");
         run.ok();
     }
     let offline = host.run("status endpoints --offline --json");

@@ -24,6 +24,7 @@ pico_sim::once!(
     advice_in_a_container_has_no_service_and_no_forwarding,
     server_reads_the_configuration_in_its_working_directory,
     private_acme_ca_without_the_issuer_ca_flag_causes_a_warning,
+    security_level_is_accepted_and_not_written,
     interactive_prompt_accepts_the_terms_only_on_yes,
 );
 
@@ -228,13 +229,18 @@ fn no_file_is_overwritten(on: &'static Runtime) {
     }
 }
 
+fn security_level_is_accepted_and_not_written(on: &'static Runtime) {
+    for level in 1..=3 {
+        let machine = Machine::new(on, "init-level");
+        machine.run(&format!("{INIT} --accept-terms --security-level {level}")).ok();
+        assert!(!fs::read_to_string(machine.path("pico.yaml")).unwrap().contains("security-level"));
+    }
+}
+
 fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
-    for (answers, code, level) in [
-        ("\n\n", 2, None),
-        ("\nno\n", 2, None),
-        ("nobody\nme@example.com\nY\n\n", 0, Some("3")),
-        ("me@example.com\ny\n4\n1\n", 0, Some("1")),
-    ] {
+    for (answers, code) in
+        [("\n\n", 2), ("\nno\n", 2), ("nobody\nme@example.com\nY\n", 0), ("me@example.com\ny\n", 0)]
+    {
         let machine = Machine::new(on, "init-terminal");
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC);
         let mut terminal = File::from(terminal.unwrap());
@@ -246,8 +252,6 @@ fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
         terminal.write_all(answers.as_bytes()).unwrap();
         assert_eq!(command.output().unwrap().status.code(), Some(code), "{answers}");
         let written = fs::read_to_string(machine.path("pico.yaml")).ok();
-        let mut lines = written.iter().flat_map(|text| text.lines());
-        assert_eq!(lines.find_map(|line| line.strip_prefix("security-level: ")), level);
         assert_eq!(
             written.map(|text| text.contains("me@example.com")),
             (code == 0).then_some(true)

@@ -29,6 +29,7 @@ pico_sim::once!(
     #[ignore = "slow"]
     no_installation_drops_a_restriction_unless_asked,
     a_service_of_an_older_version_keeps_its_password,
+    status_prints_the_command_that_makes_a_closed_agent_public,
     restrictions_that_a_record_lacks_are_kept,
     an_open_listener_does_not_hide_a_restriction,
     a_service_is_controlled_without_changing_its_files,
@@ -431,6 +432,22 @@ fn a_service_of_an_older_version_keeps_its_password(on: &'static Runtime) {
     host.run("install --user http 3000 --name shop --basic-auth a:b").ok();
     host.write("home/.config/pico/services/pico-shop/service.json", "damaged");
     host.run("install --user http 3000 --name shop --replace").refused("--remove-protection");
+}
+
+fn status_prints_the_command_that_makes_a_closed_agent_public(on: &'static Runtime) {
+    let host = Host::new(on, "closed");
+    let advice = |name: &str| {
+        let status = host.run(&format!("status {name}")).ok();
+        status.lines().find_map(|line| Some(line.split_once("pico service install ")?.1.to_owned()))
+    };
+    host.run("install --user http 3000 --name wiki --basic-auth a:b").ok();
+    assert_eq!(advice("wiki"), None);
+    host.run("install --user http 3000 --name shop").ok();
+    let arguments = advice("shop").unwrap();
+    assert!(!host.read(&format!("{USER_UNITS}/pico-shop.service")).contains("--public"));
+    host.run(&format!("install {}", arguments.replace('\'', ""))).ok();
+    assert!(host.read(&format!("{USER_UNITS}/pico-shop.service")).contains("--public"));
+    assert_eq!(advice("shop"), None);
 }
 
 fn restrictions_that_a_record_lacks_are_kept(on: &'static Runtime) {

@@ -1,0 +1,128 @@
+//! Endpoints that nothing declares or protects, and the grant of a trial server
+//! (`spec/protection.md`).
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use crate::tokens::{Folder, KEY};
+use pico_sim::e2e::{
+    Local, PATIENCE, Process, Runtime, Server, Service, TOKEN, configure_network, until_slowly,
+    until_some,
+};
+use socket2::{Domain, Socket, Type};
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+pico_sim::once!(
+    trial_server_serves_undeclared_endpoints_only_to_its_own_machine,
+    any_setting_that_could_protect_or_publish_a_site_ends_the_trial,
+    lower_security_levels_cause_a_warning_and_open_nothing,
+    local_cluster_has_the_grant_with_any_settings,
+    log_and_status_name_a_closed_endpoint,
+);
+
+const GET: &str = "GET / HTTP/1.1\r\nhost: shop.localhost\r\nx-pico-endpoint: shop\r\n";
+const CONNECT: &str = "CONNECT db:1 HTTP/1.1\r\nhost: db:1\r\n";
+const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const SERVED: [u16; 2] = [200, 200];
+const REFUSED: [u16; 2] = [403, 401];
+
+/// Starts undeclared agents for the HTTP endpoint `shop` and the TCP endpoint `db`.
+fn agents(on: &Runtime, upstream: SocketAddr, service: &Service, more: &[&str]) -> [Process; 2] {
+    let (target, url) = (service.target(), format!("--connect.url=http://{upstream}"));
+    [["http", "shop"], ["tcp", "db"]].map(|[protocol, endpoint]| {
+        let mut agent =
+            on.run_bare(&[&["agent", protocol, endpoint, &target, &url], more].concat());
+        agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
+        agent
+    })
+}
+
+/// Returns the statuses that a client at `from` receives for `shop` and `db`, once both are routed.
+fn visit(proxy: SocketAddr, from: IpAddr, headers: &str) -> [u16; 2] {
+    [GET, CONNECT].map(|head| {
+        until_some("a route", || {
+            let mut socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            socket.set_read_timeout(Some(PATIENCE)).unwrap();
+            socket.bind(&SocketAddr::new(from, 0).into()).unwrap();
+            socket.connect(&proxy.into()).unwrap();
+            socket.write_all(format!("{head}{headers}\r\n").as_bytes()).unwrap();
+            let mut start = [0; "HTTP/1.1 200".len()];
+            socket.read_exact(&mut start).unwrap();
+            let status: u16 = String::from_utf8_lossy(&start[9..]).parse().unwrap();
+            (status != 502).then_some(status)
+        })
+    })
+}
+
+fn trial_server_serves_undeclared_endpoints_only_to_its_own_machine(on: &Runtime) {
+    let (server, service) = (Server::start_bare(on, &[]), Service::start("own"));
+    let _agents = agents(on, server.upstream, &service, &[]);
+    assert_eq!(visit(server.proxy, LOCAL, ""), SERVED);
+    for header in ["x-forwarded-for: 127.0.0.1", "forwarded: for=192.0.2.7", "x-real-ip: 192.0.2.7"]
+    {
+        assert_eq!(visit(server.proxy, LOCAL, &format!("{header}\r\n")), REFUSED, "{header}");
+    }
+    if configure_network(&["address add 192.0.2.7 dev lo"]) {
+        assert_eq!(visit(server.proxy, [192, 0, 2, 7].into(), ""), REFUSED);
+    }
+}
+
+fn any_setting_that_could_protect_or_publish_a_site_ends_the_trial(on: &Runtime) {
+    let (folder, service) = (Folder::new(), Service::start("own"));
+    let (keys, rules) = (folder.write("keys", KEY), folder.write("rules", "[]"));
+    let token = format!("--connect.token={}", crate::tokens::own("pico-upstream", &["*"], 600));
+    let seed = Server::start_bare(on, &[]);
+    for (flag, expected) in [
+        (format!("--upstream.auth.keys-file={keys}"), REFUSED),
+        (format!("--admin.auth.keys-file={keys}"), REFUSED),
+        (format!("--proxy.auth.keys-file={keys}"), [401, 401]),
+        (format!("--proxy.endpoints-file={rules}"), REFUSED),
+        (format!("--state-dir={keys}.state"), REFUSED),
+        ("--proxy.public-url=http://*.localhost".into(), REFUSED),
+        ("--proxy.trusted-proxies=192.0.2.1".into(), REFUSED),
+        ("--security-level=3".into(), REFUSED),
+        (seed.join_flag(), REFUSED),
+    ] {
+        let server = Server::start_bare(on, &[&flag, "--workers=1"]);
+        let _agents = agents(on, server.upstream, &service, &[&token]);
+        assert_eq!(visit(server.proxy, LOCAL, ""), expected, "{flag}");
+    }
+    assert_eq!(service.requests(), 0);
+}
+
+fn lower_security_levels_cause_a_warning_and_open_nothing(on: &Runtime) {
+    let (folder, service) = (Folder::new(), Service::start("own"));
+    for level in [1, 2] {
+        let text = format!("security-level: {level}\nstate-dir: state-{level}");
+        let mut server = Server::start_bare(on, &["--config", &folder.write("pico.yaml", &text)]);
+        server
+            .process
+            .wait_for("the warning", |line| line.contains("security-level").then_some(()));
+        let _agents = agents(on, server.upstream, &service, &[]);
+        assert_eq!(visit(server.proxy, LOCAL, ""), REFUSED, "{level}");
+    }
+}
+
+fn local_cluster_has_the_grant_with_any_settings(on: &Runtime) {
+    let (folder, service) = (Folder::new(), Service::start("own"));
+    let config = folder.write("nodes.yaml", "proxy.public-url: http://*.localhost");
+    let local = Local::start_as(on.command(), &["--nodes=2", "--server-config", &config]);
+    let _agents = agents(on, local.upstream, &service, &[]);
+    // The load balancer takes turns, so both nodes are the entry.
+    for _ in 0..2 {
+        assert_eq!(visit(local.proxy, LOCAL, ""), SERVED);
+    }
+    assert_eq!(visit(local.proxy, LOCAL, "x-forwarded-for: 192.0.2.7\r\n"), REFUSED);
+}
+
+fn log_and_status_name_a_closed_endpoint(on: &Runtime) {
+    let (mut server, service) = (Server::start(on, &[]), Service::start("own"));
+    let token = format!("--connect.token={TOKEN}");
+    let _agents = agents(on, server.upstream, &service, &[&token]);
+    let names_it = |line: &str| line.contains("shop") && line.contains("public");
+    server.process.wait_for("the closed endpoint", |line| names_it(line).then_some(()));
+    let url = format!("--url=http://{}", server.admin);
+    until_slowly("the problem", || {
+        on.run(&["status", &url]).wait().stdout.iter().any(|line| names_it(line))
+    });
+    assert_eq!(visit(server.proxy, LOCAL, ""), REFUSED);
+}
