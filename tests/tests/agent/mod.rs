@@ -29,7 +29,6 @@ mod pool_laws;
 mod proxy;
 mod redundancy;
 mod register;
-mod released;
 mod request_log;
 mod retry;
 mod routes;

@@ -6,7 +6,6 @@ mod kit;
 mod pages;
 mod references;
 mod released;
-mod released_api;
 mod spec_admin;
 mod spec_errors;
 mod spec_limits;

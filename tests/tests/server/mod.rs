@@ -65,7 +65,6 @@ mod records_cluster;
 mod recovery;
 mod redirect;
 mod register;
-mod released_admin;
 mod revocations;
 mod scopes;
 mod selection;

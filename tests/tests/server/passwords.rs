@@ -1,16 +1,12 @@
 //! Requests that wait for a password hash. The test plays the thread that computes the hashes.
-#![expect(deprecated, reason = "these tests cover the released wrappers")]
 
 use crate::server::kit::{Agent, At, Rig};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{EndpointRule, EndpointRules, PasswordCheck};
-use pico_core::host::{Action, Address, Host as _, Input, Port};
-use pico_core::id::{ConnIds, Side, WorkerId};
+use pico_core::host::{Address, Input, Port};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::{Message, NodeConfig};
 use pico_core::routing::Hosts;
-use pico_core::server::{self, Settings};
-use pico_core::{Instant, Machine as _, Seed};
 use pico_laws::laws::passwords::{ANN, answer, basic, rule};
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,24 +125,4 @@ fn late_result_of_a_timed_out_check_does_not_authenticate_another_password() {
     assert_eq!(status(&mut rig, client), "401");
     let retry = log_in(&mut rig, "a", "ann:password");
     assert_served(&mut rig, &mut agent, retry);
-}
-
-#[test]
-fn compat_worker_answers_503_for_hashed_passwords() {
-    let (start, seed) = (Instant::ZERO, Seed::from_u64(1));
-    let settings =
-        Settings { endpoints: initial_rules(), tokens: vec![Port::Proxy], ..Settings::default() };
-    let mut worker = server::Worker::new(start, WorkerId(0), Arc::new(settings), &seed);
-    let (conn, peer) = (ConnIds::new(Side::Accepted).issue(), ([192, 0, 2, 7], 5).into());
-    worker.handle(start, Input::Accepted { conn, port: Port::Proxy, peer });
-    let bytes = request("a", &basic("ann:password")).as_bytes().into();
-    worker.handle(start, Input::Received { conn, bytes });
-    for now in [start, start + Duration::from_secs(10)] {
-        worker.tick(now);
-        while let Some(action) = worker.poll() {
-            assert!(!matches!(action, Action::Letter { .. }), "{action:?}");
-        }
-    }
-    let outbox = worker.outbox(conn).expect("an open connection");
-    assert!(outbox.pieces().flatten().take(12).eq(b"HTTP/1.1 503"));
 }

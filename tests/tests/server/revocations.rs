@@ -1,18 +1,15 @@
 //! The revocation list of a node, and the admin requests that change it.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
-#![expect(deprecated, reason = "these tests cover the released wrappers")]
 
 use crate::server::kit::{At, Rig, default_config};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
-use pico_core::id::{QueryId, WorkerId};
+use pico_core::id::WorkerId;
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
 use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message};
-use pico_core::server::status::{Inquiry, Query};
-use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, UnixTime};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -110,28 +107,6 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
         changes(&feed(&mut node, request(subject("b", 99)))),
         [Change::Add(subject("b", 99))]
     );
-}
-
-#[test]
-fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks() {
-    let write = Some(pico_shell::admin::write as server::status::Write);
-    let settings = Settings { tokens: vec![Port::Proxy], write, ..Settings::default() };
-    let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings));
-    for (name, count) in [("a", 1), ("b", 2)] {
-        let query = Query::Revoke(subject(name, 9));
-        let inquiry = Inquiry { by: WorkerId(0), ask: QueryId(1), query, node: None };
-        node.handle(Instant::ZERO, Input::Letter(Letter::Inquire(Box::new(inquiry))));
-        let mut seen = Vec::new();
-        while let Some(action) = node.poll() {
-            if let Action::Letter { letter: Letter::Revocations(all), .. } = &action {
-                assert_eq!(all.len(), count);
-            }
-            seen.push(format!("{action:?}"));
-        }
-        for message in ["letter: Revocations", "letter: Revoked", "letter: Reported"] {
-            assert!(seen.iter().any(|action| action.contains(message)), "{message}: {seen:?}");
-        }
-    }
 }
 
 /// Returns a node with two workers that requires tokens on all ports.
