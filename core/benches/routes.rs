@@ -5,7 +5,7 @@
 
 use divan::{Bencher, black_box};
 use pico_core::id::InstanceId;
-use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
+use pico_core::routing::{RouteChange, RouteKey, Routes, Target};
 
 fn main() {
     divan::main();
@@ -18,7 +18,7 @@ const MANY: [u32; 3] = [10, 100_000, 1_000_000];
 fn one_is_looked_up(bencher: Bencher, endpoints: u32) {
     let routes = routes(endpoints);
     let one = endpoint(endpoints / 2);
-    bencher.bench_local(|| routes.get(black_box(&one)).len());
+    bencher.bench_local(|| routes.upstreams(black_box(&one)).len());
 }
 
 /// Looks up a different endpoint each time.
@@ -30,7 +30,7 @@ fn any_is_looked_up(bencher: Bencher, endpoints: u32) {
         at = at.wrapping_add(617_933) % endpoints;
         endpoint(at)
     };
-    bencher.with_inputs(next).bench_local_refs(|one| routes.get(one).len());
+    bencher.with_inputs(next).bench_local_refs(|one| routes.upstreams(one).len());
 }
 
 /// Changes one route while workers still hold the previous snapshot of the table.
@@ -41,7 +41,7 @@ fn one_changes(bencher: Bencher, endpoints: u32) {
     bencher.bench_local(|| {
         let shared = routes.clone();
         at = at.wrapping_add(617_933) % endpoints;
-        routes.apply(&put(at, 2 + at % 7));
+        routes.update(&put(at, 2 + at % 7));
         shared
     });
 }
@@ -49,16 +49,16 @@ fn one_changes(bencher: Bencher, endpoints: u32) {
 fn routes(endpoints: u32) -> Routes {
     let mut routes = Routes::new();
     for at in 0..endpoints {
-        routes.apply(&put(at, 1));
+        routes.update(&put(at, 1));
     }
     routes
 }
 
-fn put(at: u32, weight: u32) -> Change {
+fn put(at: u32, weight: u32) -> RouteChange {
     let target = Target::Node(InstanceId(u64::from(at % 8) + 1));
-    Change::Put(endpoint(at), Upstream { place: target, weight })
+    RouteChange::insert(endpoint(at), target, weight)
 }
 
-fn endpoint(at: u32) -> EndpointId {
-    format!("endpoint-{at:06}").parse().expect("valid endpoint name")
+fn endpoint(at: u32) -> RouteKey {
+    RouteKey::decode(format!("endpoint-{at:06}").parse().expect("valid endpoint name"))
 }

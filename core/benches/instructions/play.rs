@@ -11,14 +11,14 @@ use core::time::Duration;
 use http::Method;
 use pico_core::agent::{AgentMachine, ListenerOptions, Options};
 use pico_core::auth::{EndpointPattern, Grant};
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
+use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules};
 use pico_core::host::{Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
-use pico_core::internal::Principal;
 use pico_core::internal::server::{RateReceipt, ToControlPlane, ToVerifier, ToWorker};
+use pico_core::internal::{Principal, Role};
 use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Routes, Target, Upstream};
+use pico_core::routing::{Hosts, Peer, PeerHealth, Peers, RouteChange, RouteKey, Routes, Target};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Seed, UnixTime, agent, gossip};
 use std::collections::HashMap;
@@ -109,15 +109,17 @@ impl Scenario {
             AccessCheck::Nothing => {}
             AccessCheck::Token => config.token_ports.push(Port::Proxy),
             AccessCheck::Rule => {
-                let rule = |endpoint: &str| EndpointRule {
-                    endpoint: EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
-                    access: Access::Public,
+                let rule = |endpoint: &str| Rule {
                     methods: vec![Method::GET],
                     paths: vec![PathPattern::parse("/api/*").expect("valid path pattern")],
                     networks: vec!["192.0.2.0/24".parse().expect("valid network")],
+                    ..Rule::new(
+                        EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
+                        Authentication::Public,
+                    )
                 };
                 let rules = ["other-*", "bench"].map(rule).into();
-                config.rules = EndpointRules::new(rules, Hosts::default()).rules();
+                config.rules = Arc::new(Rules::new(rules, Hosts::default()));
             }
             AccessCheck::Quotas => {
                 let most = [(Quota::AddressRequests, 2_000), (Quota::EndpointRequests, 2_000)];
@@ -244,7 +246,7 @@ impl Setup {
         }
         while let Some(message) = self.nodes[at].queues.messages.pop_front() {
             if let Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) = message {
-                self.spread(&change.into());
+                self.spread(&change);
             } else if let Message::ControlPlane(ToControlPlane::RateUsage(_, usage)) = message {
                 let receipts =
                     ToWorker::RateReceipts(usage.iter().map(RateReceipt::local).collect());
@@ -253,7 +255,7 @@ impl Setup {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);
                 let grant = Grant { endpoints, lasts, ..Grant::default() };
-                let result = Ok(Arc::new(Principal::from_grant(port, grant)));
+                let result = Ok(Arc::new(Principal::new(Role::User, grant)));
                 let verified = Message::Worker(ToWorker::Verified { port, token, result });
                 self.nodes[at].queues.events.push_back(Input::Letter(verified));
             }
@@ -307,12 +309,12 @@ impl Setup {
     }
 
     /// Distributes a new route to all workers after the last node has accepted the tunnel.
-    fn spread(&mut self, change: &Change) {
-        let Change::Put(endpoint, upstream) = change else { panic!("unexpected route removal") };
+    fn spread(&mut self, change: &RouteChange) {
+        let weight = change.weight().expect("no route is removed");
         let last = self.nodes.len() - 1;
         for (at, (node, routes)) in self.nodes.iter_mut().zip(&mut self.routes).enumerate() {
-            let target = if at == last { upstream.place } else { Target::Node(instance_id(last)) };
-            routes.apply(&Change::Put(endpoint.clone(), Upstream { place: target, ..*upstream }));
+            let target = if at == last { change.target() } else { Target::Node(instance_id(last)) };
+            routes.update(&RouteChange::insert(change.key().clone(), target, weight));
             let peers = if at == last { Arc::default() } else { Arc::clone(&self.peers) };
             let messages = [
                 Message::Worker(ToWorker::Peers(peers)),
@@ -327,12 +329,9 @@ impl Setup {
 fn routes(scale: &Scale) -> Routes {
     let mut routes = Routes::new();
     for at in 0..scale.endpoints {
-        let upstream =
-            Upstream { place: Target::Node(instance_id(9 + at % scale.nodes.max(1))), weight: 1 };
-        routes.apply(&Change::Put(
-            format!("other-{at}").parse().expect("valid endpoint name"),
-            upstream,
-        ));
+        let target = Target::Node(instance_id(9 + at % scale.nodes.max(1)));
+        let key = RouteKey::decode(format!("other-{at}").parse().expect("valid endpoint name"));
+        routes.update(&RouteChange::insert(key, target, 1));
     }
     routes
 }

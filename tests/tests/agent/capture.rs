@@ -6,6 +6,7 @@ use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
 use bytes::BytesMut;
 use http::StatusCode;
 use pico_core::agent::{ListenerId, Message, Options, TcpOptions};
+use pico_core::endpoints::{Authentication, EndpointPattern, Rule};
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Address, Input};
 use pico_core::http2::server as http2;
@@ -296,16 +297,10 @@ fn replays_that_never_end_are_limited_and_do_not_delay_a_shutdown() {
 #[test]
 fn refused_request_is_captured_with_the_agents_error_response() {
     let (mut rig, mut node, mut inspector) = start(|options| {
-        options.listeners[0].rule = Some(
-            pico_core::endpoints::EndpointRule {
-                endpoint: pico_core::auth::EndpointPattern::parse("a").unwrap(),
-                access: pico_core::endpoints::Access::Public,
-                methods: Vec::new(),
-                paths: Vec::new(),
-                networks: vec!["192.0.2.0/24".parse().unwrap()],
-            }
-            .into(),
-        );
+        options.listeners[0].rule = Some(Rule {
+            networks: vec!["192.0.2.0/24".parse().unwrap()],
+            ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
+        });
     });
     node.call(&mut rig, "GET", &[("X-Forwarded-For", "198.51.100.1")], true);
     let shown = show(&mut rig, &mut inspector, 1);

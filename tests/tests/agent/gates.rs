@@ -76,7 +76,7 @@ fn allowing(entries: &[&str]) -> Options {
 
 fn with_password() -> Options {
     let mut options = options(None);
-    options.listeners[0].rule = Some(rule("a", "ann:sesame").into());
+    options.listeners[0].rule = Some(rule("a", "ann:sesame"));
     options
 }
 

@@ -10,7 +10,7 @@ use pico_laws::laws::passwords::{ANN, answer, basic, rule};
 
 fn protected() -> (Rig, Node) {
     let mut options = settings(&["a"]);
-    options.listeners[0].rule = Some(rule("a", ANN).into());
+    options.listeners[0].rule = Some(rule("a", ANN));
     let mut rig = Rig::new(options);
     let node = rig.online();
     (rig, node)

@@ -7,7 +7,7 @@ use pico_core::agent::{
     HostHeader, ListenerId, ListenerOptions, Message, Options, PathPrefix, RouteOptions, Service,
 };
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, PathPattern};
+use pico_core::endpoints::{Authentication, PathPattern, Rule};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
@@ -41,16 +41,10 @@ fn online(options: Options) -> (Rig, Node) {
 }
 
 fn allowing(path: &str, mut listener: ListenerOptions) -> ListenerOptions {
-    listener.rule = Some(
-        EndpointRule {
-            endpoint: EndpointPattern::from(&listener.endpoint),
-            access: Access::Public,
-            methods: Vec::new(),
-            paths: vec![PathPattern::parse(path).unwrap()],
-            networks: Vec::new(),
-        }
-        .into(),
-    );
+    listener.rule = Some(Rule {
+        paths: vec![PathPattern::parse(path).unwrap()],
+        ..Rule::new(EndpointPattern::from(&listener.endpoint), Authentication::Public)
+    });
     listener
 }
 

@@ -8,7 +8,7 @@ use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
 use pico_core::Reason;
 use pico_core::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options, TcpOptions};
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::endpoints::{Authentication, Rule};
 use pico_core::event::Event;
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
@@ -142,18 +142,15 @@ fn http_call_to_a_tcp_listener_and_the_reverse_are_refused() {
 
 #[test]
 fn forbidden_or_unreachable_tcp_call_is_reported_as_not_started() {
-    let open = EndpointRule {
-        endpoint: EndpointPattern::parse("a").unwrap(),
-        access: Access::Public,
-        methods: Vec::new(),
-        paths: Vec::new(),
+    let open = Rule {
         networks: vec!["192.0.2.0/24".parse().unwrap()],
+        ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
     };
-    let far = EndpointRule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..open.clone() };
-    let http = EndpointRule { methods: vec![http::Method::CONNECT], ..open.clone() };
+    let far = Rule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..open.clone() };
+    let http = Rule { methods: vec![http::Method::CONNECT], ..open.clone() };
     for (rule, reason) in [(open, "ServiceUnreachable"), (far, "Forbidden"), (http, "Forbidden")] {
         let mut options = options(None);
-        options.listeners[0].rule = Some(rule.into());
+        options.listeners[0].rule = Some(rule);
         let (mut rig, mut node) = online(options);
         let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
         while let Some((conn, _)) = rig.dials.pop_front() {
@@ -336,16 +333,10 @@ fn reload_keeps_a_connection_unless_its_service_changes_or_its_client_is_denied(
         let (call, local) = connect(&mut rig, &mut node);
         let mut new = options(Some(ProxyProtocol::V1)).listeners.remove(0);
         new.service.port = port;
-        new.rule = Some(
-            EndpointRule {
-                endpoint: EndpointPattern::from(&new.endpoint),
-                access: Access::Public,
-                methods: Vec::new(),
-                paths: Vec::new(),
-                networks: vec![network.parse().unwrap()],
-            }
-            .into(),
-        );
+        new.rule = Some(Rule {
+            networks: vec![network.parse().unwrap()],
+            ..Rule::new(EndpointPattern::from(&new.endpoint), Authentication::Public)
+        });
         rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
         rig.pass([&mut node], 120);
         assert_eq!((!rig.closed.contains(&local), node.heard(call).is_empty()), (is_kept, is_kept));

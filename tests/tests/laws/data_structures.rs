@@ -1,13 +1,15 @@
 //! Checks the data structures that all state machines share against naive reference
 //! implementations.
 
+use crate::server::kit::route_key;
 use bytes::{Buf, BytesMut};
 use pico_core::head::{Fields, elements, valid_name, valid_value};
 use pico_core::host::{Action, Interest};
 use pico_core::id::WorkerId;
 use pico_core::id::{ConnIds, ConnMap, InstanceId, Side};
 use pico_core::routing::{
-    Change, EndpointId, FailedAttempt, Failure, Loads, PeerHealth, Routes, Target, Upstream, choose,
+    FailedAttempt, Failure, Loads, PeerHealth, RouteChange, RouteKey, Routes, Target, Upstream,
+    choose,
 };
 use pico_core::{Instant, Outbox, Seed, TimerQueue, Timers};
 use proptest::prelude::*;
@@ -140,19 +142,18 @@ proptest! {
         let mut routes = Routes::new();
         let mut model: BTreeMap<u8, Vec<u8>> = BTreeMap::new();
         for (name, who, put) in changes {
-            let endpoint: EndpointId = format!("e{name}").parse().unwrap();
+            let key = route_key(&format!("e{name}"));
             let place = places[usize::from(who)];
             let held = model.entry(name).or_default();
             held.retain(|w| *w != who);
             let before = routes.clone();
             if put {
                 held.push(who);
-                let upstream = Upstream { place, weight: 1 };
-                routes.apply(&Change::Put(endpoint.clone(), upstream));
+                routes.update(&RouteChange::insert(key.clone(), place, 1));
             } else {
-                routes.apply(&Change::Remove(endpoint.clone(), place));
+                routes.update(&RouteChange::remove(key.clone(), place));
             }
-            let got: Vec<_> = routes.get(&endpoint).iter().map(|u| u.place).collect();
+            let got: Vec<_> = routes.upstreams(&key).iter().map(|u| u.place).collect();
             let want: Vec<_> = held.iter().map(|w| places[usize::from(*w)]).collect();
             prop_assert_eq!(got, want);
             // The routes are copy-on-write, so the earlier clone differs by at most this one
@@ -167,27 +168,25 @@ proptest! {
 fn routing_table_iterates_in_name_order_from_any_cursor() {
     let upstream = Upstream { place: Target::Node(InstanceId(1)), weight: 1 };
     let names = (0..10_000_u64).map(|at| format!("e-{}", at * 617_933 % 10_000));
-    let names: Vec<EndpointId> = names.map(|name| name.parse().unwrap()).collect();
+    let names: Vec<RouteKey> = names.map(|name| route_key(&name)).collect();
     let mut routes = Routes::new();
     for name in &names {
-        routes.apply(&Change::Put(name.clone(), upstream));
+        routes.update(&RouteChange::insert(name.clone(), upstream.place, upstream.weight));
     }
     let half = routes.clone();
     for name in names.iter().take(5_000) {
-        routes.apply(&Change::Remove(name.clone(), upstream.place));
+        routes.update(&RouteChange::remove(name.clone(), upstream.place));
     }
-    let told = |routes: &Routes, after: Option<&EndpointId>| -> Vec<EndpointId> {
-        routes.after(after).map(|(name, _)| name.clone()).collect()
-    };
     for (routes, names) in [(&half, &names[..]), (&routes, &names[5_000..])] {
         let mut names = names.to_vec();
         names.sort();
         assert_eq!(routes.len(), names.len());
-        assert_eq!(told(routes, None), names);
-        assert_eq!(told(routes, Some(&names[700])), names[701..]);
-        assert!(names.iter().all(|name| routes.get(name) == [upstream]));
+        assert!(routes.entries().map(|(key, _)| key).eq(&names));
+        let rest = routes.after(Some(&names[700].id)).map(|(id, _)| id);
+        assert!(rest.eq(names[701..].iter().map(|key| &key.id)));
+        assert!(names.iter().all(|name| routes.upstreams(name) == [upstream]));
     }
-    assert!(names.iter().take(5_000).all(|name| routes.get(name).is_empty()));
+    assert!(names.iter().take(5_000).all(|name| routes.upstreams(name).is_empty()));
 }
 
 #[test]

@@ -6,9 +6,9 @@ use crate::server::kit::{At, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::Principal;
 use pico_core::internal::admin::{Caller, Request};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
+use pico_core::internal::{Principal, Role};
 use pico_core::node::Message;
 use pico_core::{Limits, UnixTime};
 use std::sync::Arc;
@@ -55,10 +55,8 @@ fn bodies(rig: &mut Rig) -> Vec<Vec<u8>> {
 #[test]
 fn control_plane_receives_the_caller_identity_with_every_request() {
     let mut rig = rig(&[Port::Admin]);
-    let operator = Caller::Authenticated(Arc::new(Principal::from_grant(
-        Port::Admin,
-        rig.grant.clone().unwrap(),
-    )));
+    let operator =
+        Caller::Authenticated(Arc::new(Principal::new(Role::Operator, rig.grant.clone().unwrap())));
     for request in [
         "GET /metrics",
         "GET /status/nodes?node=n1",

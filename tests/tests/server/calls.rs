@@ -329,7 +329,7 @@ fn lost_tunnel_fails_its_calls_and_removes_its_route() {
                 if endpoint == "a")
         };
         assert!(rig.log_events.iter().any(gone));
-        assert_eq!(rig.node.routes().iter().count(), 0);
+        assert_eq!(rig.node.routes().entries().count(), 0);
         rig.await_reconnect();
         for worker in [0, 1] {
             let late = rig.ask(worker, GET);

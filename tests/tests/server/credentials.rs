@@ -4,7 +4,7 @@
 
 use crate::server::history_kit::story;
 use crate::server::kit::admin::response;
-use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
+use crate::server::kit::{Agent, At, Cluster, Rig, instance_id, route_key};
 use crate::server::management_kit::{UNIX, backup, call, exchange, managed, ok, restore, send};
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::event::Event;
@@ -13,7 +13,7 @@ use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
-use pico_core::routing::{Change, PublicUrl, Target, Upstream};
+use pico_core::routing::{PublicUrl, RouteChange, Target};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -553,9 +553,9 @@ fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_withou
 fn endpoint_limit_counts_older_tunnels_other_nodes_and_handshakes() {
     let rig = &mut node(0, &[Port::Admin]);
     let older = online(rig, "acme-a", "-");
-    let remote = Upstream { place: Target::Node(InstanceId(9)), weight: 1 };
+    let remote = Target::Node(InstanceId(9));
     let change =
-        ToControlPlane::UpstreamChanged(Change::Put("acme-b".parse().unwrap(), remote).into());
+        ToControlPlane::UpstreamChanged(RouteChange::insert(route_key("acme-b"), remote, 1));
     rig.write_to(Address::Node, Message::ControlPlane(change));
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"endpoints": 3}}"#);
     handshake(rig, Port::Upstream, "acme", "-");

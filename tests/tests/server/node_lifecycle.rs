@@ -1,13 +1,13 @@
 //! The life cycle of a node's control plane, from its first DNS lookup to its shutdown.
 
-use crate::server::kit::default_config;
+use crate::server::kit::{default_config, route_key};
 use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{Departure, LogEvent};
 use pico_core::node::{ControlPlane, Message};
-use pico_core::routing::{Change, Target, Upstream};
+use pico_core::routing::{RouteChange, Target};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
@@ -24,9 +24,11 @@ fn tell(node: &mut ControlPlane, message: Message) -> Vec<Action<Message>> {
 
 fn a_tunnel() -> Message {
     let target = Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-    Message::ControlPlane(ToControlPlane::UpstreamChanged(
-        Change::Put("web".parse().expect("a name"), Upstream { place: target, weight: 1 }).into(),
-    ))
+    Message::ControlPlane(ToControlPlane::UpstreamChanged(RouteChange::insert(
+        route_key("web"),
+        target,
+        1,
+    )))
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::server::kit::{Agent, At, Rig};
 use pico_core::auth::{EndpointPattern, Grant};
-use pico_core::endpoints::{EndpointRule, EndpointRules, PasswordCheck};
+use pico_core::endpoints::{PasswordCheck, Rule, Rules};
 use pico_core::host::{Address, Input, Port};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::{Message, NodeConfig};
@@ -11,16 +11,16 @@ use pico_laws::laws::passwords::{ANN, answer, basic, rule};
 use std::sync::Arc;
 use std::time::Duration;
 
-fn rules(all: Vec<EndpointRule>) -> Arc<EndpointRules> {
-    Arc::new(EndpointRules::new(all, Hosts::default()))
+fn rules(all: Vec<Rule>) -> Arc<Rules> {
+    Arc::new(Rules::new(all, Hosts::default()))
 }
 
-fn initial_rules() -> Arc<EndpointRules> {
+fn initial_rules() -> Arc<Rules> {
     rules(vec![rule("a*", ANN), rule("b", ANN)])
 }
 
 fn protect(config: &mut NodeConfig) {
-    config.rules = initial_rules().rules();
+    config.rules = initial_rules();
     config.token_ports = vec![Port::Proxy];
 }
 
@@ -78,7 +78,7 @@ fn password_check_is_shared_and_cached_until_the_user_changes() {
     assert_served(&mut rig, &mut agent, cached);
 
     let changed = rules(vec![rule("a*", &ANN.replace("H6", "h6")), rule("b", "bob:plain")]);
-    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Rules(changed.rules())));
+    rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Rules(changed)));
     let (stale, removed) =
         (log_in(&mut rig, "a", "ann:password"), log_in(&mut rig, "b", "ann:password"));
     assert_eq!([status(&mut rig, stale), status(&mut rig, removed)], ["", "401"]);

@@ -1,7 +1,7 @@
 //! Which agents of an endpoint get requests if only some have a password (`spec/precedence.md`).
 
 use crate::server::kit::stream_events::GET;
-use crate::server::kit::{Agent, Cluster, Rig};
+use crate::server::kit::{Agent, Cluster, Rig, route_key};
 use pico_core::host::Port;
 use pico_core::node::SecurityLevel;
 use std::time::Duration;
@@ -81,7 +81,7 @@ fn precedence_applies_across_nodes_to_ids_of_any_length() {
             let header = Some(("X-Pico-Protection", protection));
             Agent::open(&mut cluster.nodes[node], 0, Port::Upstream, &target, header)
         });
-        let id = id.parse().unwrap();
+        let key = route_key(&id);
         for is_protected in [true, false] {
             for _ in 0..3 {
                 cluster.pass(SECOND);
@@ -90,7 +90,7 @@ fn precedence_applies_across_nodes_to_ids_of_any_length() {
                     agent.pump(rig);
                 }
             }
-            let upstreams = cluster.nodes[0].node.routes().get(&id).iter();
+            let upstreams = cluster.nodes[0].node.routes().upstreams(&key).iter();
             let are_remote: Vec<_> = upstreams.map(|it| it.place.is_remote()).collect();
             assert_eq!(are_remote, [is_protected], "{length}");
             if is_protected {
@@ -160,7 +160,7 @@ fn protection_that_has_ended_on_another_node_displaces_no_agent() {
     reporting(&mut cluster.nodes[0], "yield", ("X-Pico-Standby", "final"));
     online(&mut cluster.nodes[1], 0, "yield");
     cluster.pass(SECOND);
-    assert_eq!(cluster.nodes[0].node.routes().get(&"a".parse().unwrap()).len(), 2);
+    assert_eq!(cluster.nodes[0].node.routes().upstreams(&route_key("a")).len(), 2);
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn nodes_agree_on_the_machine_of_a_generated_name() {
             }
         }
         for (index, rig) in cluster.nodes.iter().enumerate() {
-            let upstreams = rig.node.routes().get(&"a".parse().unwrap());
+            let upstreams = rig.node.routes().upstreams(&route_key("a"));
             assert_eq!(upstreams.len(), 1);
             assert_eq!(upstreams[0].place.is_remote(), index != holder);
         }

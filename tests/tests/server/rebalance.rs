@@ -21,7 +21,7 @@ fn held(run: &Run) -> Vec<usize> {
     nodes.sort_by_key(|instance| instance.member);
     let count = |machine| {
         let routes = run.world.host::<ControlPlane>(machine).routes();
-        let upstreams = routes.iter().flat_map(|(_, upstreams)| upstreams);
+        let upstreams = routes.entries().flat_map(|(_, upstreams)| upstreams);
         upstreams.filter(|upstream| !upstream.place.is_remote()).count()
     };
     nodes.into_iter().map(|instance| count(instance.machines[0])).collect()

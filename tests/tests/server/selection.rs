@@ -7,7 +7,7 @@ use crate::server::kit::stream_events::fields;
 use crate::server::kit::{Agent, Rig};
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant};
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
+use pico_core::endpoints::{Authentication, Rule, Rules};
 use pico_core::head::RequestHead;
 use pico_core::host::Port;
 use pico_core::http2::client as http2;
@@ -22,10 +22,10 @@ type Headers = &'static [(&'static str, &'static str)];
 fn public(config: &mut NodeConfig) {
     let mut hosts = Hosts::default();
     hosts.add("www.example.com", &"site".parse().unwrap()).unwrap();
-    let endpoints = Arc::new(EndpointRules::new(Vec::new(), hosts));
+    let endpoints = Arc::new(Rules::new(Vec::new(), hosts));
     let public_url = PublicUrl::parse("https://*.Example.com:8443");
     config.public_url = public_url;
-    config.rules = endpoints.rules();
+    config.rules = endpoints;
 }
 
 /// Sends a request head without its final line break, and returns the response.
@@ -168,22 +168,17 @@ fn a_disabled_endpoint_header_has_no_effect() {
 
 #[test]
 fn the_node_answers_trace_and_options_only_if_the_request_is_allowed() {
-    let rule = |endpoint| EndpointRule {
-        endpoint: EndpointPattern::parse(endpoint).unwrap(),
-        access: Access::Public,
-        methods: Vec::new(),
-        paths: Vec::new(),
-        networks: Vec::new(),
-    };
+    let rule =
+        |endpoint| Rule::new(EndpointPattern::parse(endpoint).unwrap(), Authentication::Public);
     let rules = vec![
         rule("open"),
-        EndpointRule { methods: vec![Method::GET], ..rule("get") },
-        EndpointRule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..rule("near") },
+        Rule { methods: vec![Method::GET], ..rule("get") },
+        Rule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..rule("near") },
     ];
-    let endpoints = Arc::new(EndpointRules::new(rules, Hosts::default()));
+    let endpoints = Arc::new(Rules::new(rules, Hosts::default()));
     let tokens = vec![Port::Proxy];
     let mut rig = Rig::with(1, |config| {
-        config.rules = endpoints.rules();
+        config.rules = endpoints;
         config.token_ports = tokens;
     });
     let endpoints = vec![EndpointPattern::parse("a").unwrap()];

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::stream_events::{GET, POST, called, status};
-use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id, route_key};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
@@ -169,7 +169,7 @@ fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
         serves(&mut c, shortcut);
         assert_eq!(c.relayed(1), 0);
         assert_eq!(
-            c.nodes[0].node.routes().get(&"a".parse().unwrap()).len(),
+            c.nodes[0].node.routes().upstreams(&route_key("a")).len(),
             1,
             "a shortcut is not an upstream"
         );

@@ -106,9 +106,9 @@ pub(crate) fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<Rules> 
             hosts.add(name, &endpoint.parse().unwrap()).unwrap();
         }
     }
-    let mut db = Rule::from(rule("db", ANN));
+    let mut db = rule("db", ANN);
     db.passthrough = true;
-    Arc::new(Rules::new(vec![rule("web", ANN).into(), db], hosts))
+    Arc::new(Rules::new(vec![rule("web", ANN), db], hosts))
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::server::kit::{
 use http::{Method, StatusCode};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
+use pico_core::endpoints::{Authentication, Rule, Rules};
 use pico_core::head::ResponseHead;
 use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
@@ -430,11 +430,11 @@ fn connect_targets_select_endpoints_as_specified() {
     assert_eq!(refusal(&mut rig, client), "400 bad_request");
 }
 
-fn protected(rule: Option<EndpointRule>) -> (Rig, Agent) {
-    let endpoints = Arc::new(EndpointRules::new(Vec::from_iter(rule), Hosts::default()));
+fn protected(rule: Option<Rule>) -> (Rig, Agent) {
+    let endpoints = Arc::new(Rules::new(Vec::from_iter(rule), Hosts::default()));
     let (mut rig, agent) = online(|config| {
         config.token_ports = [Port::Proxy].into();
-        config.rules = endpoints.rules();
+        config.rules = endpoints;
     });
     let endpoints = vec![EndpointPattern::parse("a").unwrap()];
     rig.grant = Some(Grant { endpoints, lasts: Duration::from_hours(1), ..Grant::default() });
@@ -468,18 +468,15 @@ fn token_is_required_for_connect_websocket_and_fixed_port_clients() {
 
 #[test]
 fn endpoint_rule_controls_access_to_a_fixed_port() {
-    let public = EndpointRule {
-        endpoint: EndpointPattern::parse("a").unwrap(),
-        access: Access::Public,
-        methods: Vec::new(),
-        paths: Vec::new(),
+    let public = Rule {
         networks: vec!["192.0.2.0/24".parse().unwrap()],
+        ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
     };
     for (rule, admitted) in [
         (public.clone(), true),
-        (EndpointRule { access: Access::Token, ..public.clone() }, false),
-        (EndpointRule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..public.clone() }, false),
-        (EndpointRule { methods: vec![Method::CONNECT], ..public }, false),
+        (Rule { authentication: Authentication::Token, ..public.clone() }, false),
+        (Rule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..public.clone() }, false),
+        (Rule { methods: vec![Method::CONNECT], ..public }, false),
     ] {
         let (mut rig, _agent) = protected(Some(rule));
         let client = direct(&mut rig);

@@ -4,7 +4,7 @@
 
 use crate::server::kit::admin::{get, response, send};
 use crate::server::kit::stream_events::fields;
-use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id, route_key};
 use http::StatusCode;
 use pico_core::event::AgentState;
 use pico_core::head::ResponseHead;
@@ -13,7 +13,7 @@ use pico_core::id::{StreamId, WorkerId};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::routing::{Change, Target, Upstream};
+use pico_core::routing::{RouteChange, Target};
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Machine as _, Reason};
 use pico_shell::clock::Clock;
@@ -48,11 +48,13 @@ impl Site {
     }
 
     fn add(&mut self, endpoints: impl Iterator<Item = String>) {
-        let upstream = Upstream { place: self.target(), weight: 1 };
+        let target = self.target();
         for endpoint in endpoints {
-            self.tell(ToControlPlane::UpstreamChanged(
-                Change::Put(endpoint.parse().unwrap(), upstream).into(),
-            ));
+            self.tell(ToControlPlane::UpstreamChanged(RouteChange::insert(
+                route_key(&endpoint),
+                target,
+                1,
+            )));
         }
         self.pass(Duration::ZERO);
     }
@@ -419,9 +421,7 @@ fn requests_for_unknown_endpoints_evict_no_real_statistics_or_traces() {
     let mut site = Site::new(&["a", "gone"]);
     site.fail("a", "real");
     let target = site.target();
-    site.tell(ToControlPlane::UpstreamChanged(
-        Change::Remove("gone".parse().unwrap(), target).into(),
-    ));
+    site.tell(ToControlPlane::UpstreamChanged(RouteChange::remove(route_key("gone"), target)));
     site.pass(10 * SECOND);
     site.send("gone", "offline");
     for number in 0..10_500 {
@@ -446,9 +446,7 @@ fn tenant_with_many_endpoints_evicts_no_traces_of_another() {
     let target = site.target();
     for number in 0..100 {
         let name = format!("b-{number}");
-        site.tell(ToControlPlane::UpstreamChanged(
-            Change::Remove(name.parse().unwrap(), target).into(),
-        ));
+        site.tell(ToControlPlane::UpstreamChanged(RouteChange::remove(route_key(&name), target)));
     }
     // Until then, the node would hold the requests for the agents' return.
     site.pass(2 * SECOND);

@@ -5,6 +5,7 @@ use crate::server::kit::default_config;
 use pico_core::auth::{Revocation, Revoked, Token, TokenName};
 use pico_core::host::{Action, Input, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::revocations::{Change, Update};
 use pico_core::internal::server::{ToVerifier, ToWorker};
 use pico_core::internal::{Role, TokenError};
 use pico_core::node::{
@@ -141,7 +142,8 @@ fn stored_revocations_apply_to_the_first_token() {
 fn revocation_applies_to_a_token_that_the_driver_is_still_checking() {
     let verifier = &mut verifier(Vec::new());
     let check = present(verifier, Port::Proxy);
-    let all = Arc::new([revocation(Revoked::Token, "first")].into());
-    exchange(verifier, Message::Verifier(ToVerifier::Revocations(all)));
+    let mut update = Update::default();
+    update.changes.push(Change::Add(revocation(Revoked::Token, "first")));
+    exchange(verifier, Message::Verifier(ToVerifier::UpdateRevocations(Arc::new(update))));
     assert_eq!(complete(verifier, check, Some(claims(|_| ()))), REFUSED);
 }

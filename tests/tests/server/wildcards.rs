@@ -4,7 +4,7 @@
 use crate::server::domains::{alias, call_as, failed_lookup, lookups, resolve, to};
 use crate::server::kit::{Agent, Rig};
 use crate::server::management_kit::{call, managed, ok};
-use pico_core::endpoints::EndpointRules;
+use pico_core::endpoints::Rules;
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::server::ToControlPlane;
@@ -141,11 +141,11 @@ fn endpoint_with_a_wildcard_in_the_file_receives_only_its_own_hosts() {
         let mut hosts = Hosts::default();
         hosts.add("*.home.test", &"web".parse().unwrap()).unwrap();
         hosts.add("*.admin.home.test", &"admin".parse().unwrap()).unwrap();
-        let endpoints = Arc::new(EndpointRules::new(Vec::new(), hosts));
+        let endpoints = Arc::new(Rules::new(Vec::new(), hosts));
         let public_url = public_url.and_then(PublicUrl::parse);
         let rig = &mut Rig::with(1, |config| {
             config.public_url = public_url;
-            config.rules = endpoints.rules();
+            config.rules = endpoints;
         });
         let mut agent = Agent::online(rig, 0, "web");
         rig.ask(0, &format!("GET / HTTP/1.1\r\nhost: {host}\r\nx-pico-endpoint: web\r\n\r\n"));

@@ -166,7 +166,7 @@ impl Subject for Agent {
         let server = Server { host: "10.0.0.1".into(), port: SERVER, prefix: String::new() };
         let mut settings = Options::new(server, Identity::default(), listeners);
         if has_passwords(&limits) {
-            settings.listeners[0].rule = Some(passwords::rule("a", passwords::ANN).into());
+            settings.listeners[0].rule = Some(passwords::rule("a", passwords::ANN));
         }
         if limits.window_bytes == 1000 {
             settings.listeners[0].retry_for = Duration::from_secs(2);

@@ -20,7 +20,7 @@ use pico_core::internal::records::{Page, Push, Request};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, DriverRequest, Message};
-use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
+use pico_core::routing::{EndpointId, RouteChange, RouteKey, Routes, Target, Upstream};
 use pico_core::server::CallId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -88,16 +88,17 @@ impl Node {
         let target = Target::Tunnel { worker, conn: self.ids.issue() };
         let endpoint: EndpointId = name.parse().expect("a valid name");
         self.tunnels.push((endpoint.clone(), target));
-        let upstream = Upstream { place: target, weight: 1 };
-        Self::message(ToControlPlane::UpstreamChanged(Change::Put(endpoint, upstream).into()))
+        let change = RouteChange::insert(RouteKey::decode(endpoint), target, 1);
+        Self::message(ToControlPlane::UpstreamChanged(change))
     }
 
     fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
         let (endpoint, target) = self.tunnels.remove(at);
-        Some(Self::message(ToControlPlane::UpstreamChanged(
-            Change::Remove(endpoint, target).into(),
-        )))
+        Some(Self::message(ToControlPlane::UpstreamChanged(RouteChange::remove(
+            RouteKey::decode(endpoint),
+            target,
+        ))))
     }
 
     fn seek(&mut self, name: &'static str) -> Event<Self> {
@@ -398,13 +399,13 @@ impl Subject for Node {
             expected.insert((endpoint, None), count);
         }
         let mut held: BTreeMap<(EndpointId, Option<InstanceId>), u32> = BTreeMap::new();
-        for (endpoint, upstreams) in machine.routes().iter() {
+        for (key, upstreams) in machine.routes().entries() {
             for Upstream { place: target, weight } in upstreams {
                 let instance = match target {
                     Target::Node(instance) => Some(*instance),
                     Target::Tunnel { .. } => None,
                 };
-                *held.entry((endpoint.clone(), instance)).or_default() += *weight;
+                *held.entry((key.encode().into_owned(), instance)).or_default() += *weight;
             }
         }
         if held != expected {

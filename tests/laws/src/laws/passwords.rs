@@ -2,23 +2,20 @@
 
 use data_encoding::BASE64;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, PasswordCheck, Users};
+use pico_core::endpoints::{Authentication, PasswordCheck, Rule, Users};
 use pico_core::internal::passwords::{PasswordResult, add_user};
 
 /// The entry of the user `ann`, whose password is `password`.
 pub const ANN: &str = "ann:$apr1$H6uskkkW$LyEjAbLzPSldSIGrphZ///";
 
 /// Returns a rule that admits only the user in `entry` to the endpoints that match `pattern`.
-pub fn rule(pattern: &str, entry: &str) -> EndpointRule {
+pub fn rule(pattern: &str, entry: &str) -> Rule {
     let mut users = Users::default();
     add_user(&mut users, entry).expect("a valid entry");
-    EndpointRule {
-        endpoint: EndpointPattern::parse(pattern).expect("a valid pattern"),
-        access: Access::Basic(users),
-        methods: Vec::new(),
-        paths: Vec::new(),
-        networks: Vec::new(),
-    }
+    Rule::new(
+        EndpointPattern::parse(pattern).expect("a valid pattern"),
+        Authentication::Basic(users),
+    )
 }
 
 /// Returns the `Authorization` value for `user:password`.

@@ -12,15 +12,15 @@ use crate::{defaults, wires_of_host};
 use bytes::BytesMut;
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, Token, TokenName};
-use pico_core::endpoints::{EndpointRules, PasswordCheck};
+use pico_core::endpoints::{PasswordCheck, Rules};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
-use pico_core::internal::Principal;
-use pico_core::internal::admin;
+use pico_core::internal::revocations::{Change, Update};
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
+use pico_core::internal::{self, Principal, admin};
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
-use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Routes, Target};
+use pico_core::routing::{self, Peer, PeerHealth, Peers, RouteChange, RouteKey, Routes, Target};
 use pico_core::rpc::{Role, StreamEvent};
 use pico_core::server::CallId;
 use pico_core::{Instant, Limits, Outbox, Reason, Seed, gossip};
@@ -209,7 +209,7 @@ impl Worker {
                 self.inquiries.push(request);
             }
             Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) => {
-                self.routes.apply(&change.into());
+                self.routes.update(&change);
             }
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
@@ -264,15 +264,13 @@ impl Subject for Worker {
             Vec::new()
         };
         let rule = has_passwords(&limits).then(|| passwords::rule("a", passwords::ANN));
-        let endpoints =
-            Arc::new(EndpointRules::new(rule.into_iter().collect(), routing::Hosts::default()));
         let name = gossip::NodeId::parse(b"pico").expect("a valid node ID");
         let address = SocketAddr::from(([10, 0, 0, 1], 8004));
         let mut config =
             defaults::node_config(gossip::Settings::new(name, InstanceId(1), address, 1));
         config.limits = Arc::new(limits);
         config.token_ports = tokens;
-        config.rules = endpoints.rules();
+        config.rules = Arc::new(Rules::new(rule.into_iter().collect(), routing::Hosts::default()));
         config.agents_on_proxy_port = true;
         config.shortcut_requests = shortcuts.into();
         let machine = Machine::new(now, ME, &config, &Seed::from_u64(3));
@@ -339,15 +337,11 @@ impl Subject for Worker {
             Step::Routes(other, node) => {
                 let mut routes = self.routes.clone();
                 if *node {
-                    let put = Change::Put(
-                        "a".parse().expect("a valid name"),
-                        serving(Target::Node(NODE)),
-                    );
-                    routes.apply(&put);
+                    routes.update(&serving(Target::Node(NODE)));
                 }
                 if *other {
                     let target = Target::Tunnel { worker: OTHER, conn: self.other_tunnel };
-                    routes.apply(&Change::Put("a".parse().expect("a valid name"), serving(target)));
+                    routes.update(&serving(target));
                 }
                 Some(Self::message(ToWorker::Routes(Arc::new(routes))))
             }
@@ -357,8 +351,13 @@ impl Subject for Worker {
                 .map(|sought| Self::message(ToWorker::RetryRouting(Box::new(sought)))),
             Step::Verified(valid) => (!self.unverified.is_empty()).then(|| {
                 let (port, token) = self.unverified.remove(0);
+                let role = if port == Port::Admin {
+                    internal::Role::Operator
+                } else {
+                    internal::Role::User
+                };
                 let found = if *valid {
-                    Ok(Principal::from_grant(port, grant()).into())
+                    Ok(Principal::new(role, grant()).into())
                 } else {
                     Err(Reason::Unauthenticated.into())
                 };
@@ -384,7 +383,7 @@ impl Subject for Worker {
                 Said::Left => ToWorker::Stop,
                 Said::VerifyAgain => ToWorker::VerifyAgain,
                 Said::Disconnect => ToWorker::Disconnect("a".parse().expect("a valid name")),
-                Said::Revoked => ToWorker::Revoked(Revocation {
+                Said::Revoked => revoke(Revocation {
                     of: Revoked::Endpoint,
                     name: TokenName::new("a"),
                     at: u32::MAX,
@@ -510,7 +509,14 @@ fn grant() -> Grant {
     }
 }
 
-/// Returns an upstream of weight 1 that routes to the given tunnel or node.
-const fn serving(target: Target) -> routing::Upstream {
-    routing::Upstream { place: target, weight: 1 }
+/// Returns the change that routes the endpoint `a` to the given tunnel or node.
+fn serving(target: Target) -> RouteChange {
+    RouteChange::insert(RouteKey::decode("a".parse().expect("a valid name")), target, 1)
+}
+
+/// Returns the message that makes a worker enforce `revocation`.
+fn revoke(revocation: Revocation) -> ToWorker {
+    let mut update = Update::default();
+    update.changes.push(Change::Add(revocation));
+    ToWorker::UpdateRevocations(Arc::new(update))
 }

@@ -5,7 +5,7 @@ use crate::agent::kit::{Node, Rig, SERVICE, data};
 use pico_core::Reason;
 use pico_core::agent::{ListenerId, Message};
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, Authentication, EndpointRule, Rule};
+use pico_core::endpoints::{Authentication, Rule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::rpc::{Reset, StreamEvent};
@@ -115,16 +115,10 @@ fn a_reloaded_rule_applies_to_a_suspended_connection() {
         let mut held = Held::new();
         held.interrupt(Reason::Draining);
         let mut new = options(None).listeners.remove(0);
-        new.rule = Some(
-            EndpointRule {
-                endpoint: EndpointPattern::from(&new.endpoint),
-                access: Access::Public,
-                methods: Vec::new(),
-                paths: Vec::new(),
-                networks: vec![network.parse().unwrap()],
-            }
-            .into(),
-        );
+        new.rule = Some(Rule {
+            networks: vec![network.parse().unwrap()],
+            ..Rule::new(EndpointPattern::from(&new.endpoint), Authentication::Public)
+        });
         held.rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
         assert_eq!((held.was_reset(), &*held.resume(1)), (answer != "101", answer));
     }

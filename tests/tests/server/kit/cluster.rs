@@ -1,6 +1,6 @@
 //! A network of nodes, which carries their gossip, their requests to each other and their links.
 
-use super::{Agent, At, Rig, START, TICKS_MAX, address, admin, instance_id, node_at};
+use super::{Agent, At, Rig, START, TICKS_MAX, address, admin, instance_id, node_at, route_key};
 use bytes::BytesMut;
 use pico_core::auth::Grant;
 use pico_core::gossip::{self, wire};
@@ -10,7 +10,7 @@ use pico_core::id::{InstanceId, StreamId, WorkerId};
 use pico_core::internal::records::{self, Record};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::{Message, NodeConfig, Worker};
-use pico_core::routing::{Change, Peer, PeerHealth, Peers, Target, Upstream};
+use pico_core::routing::{Peer, PeerHealth, Peers, RouteChange, Target};
 use pico_core::rpc::StreamEvent;
 use pico_core::{Instant, Machine as _};
 use serde_json::Value;
@@ -160,11 +160,10 @@ impl Cluster {
     fn put(&mut self, node: usize, endpoint: &str, to: InstanceId, weight: u32) {
         // Gossip that is already on its way must not replace this route.
         self.settle();
-        let upstream = Upstream { place: Target::Node(to), weight };
-        let change = Change::Put(endpoint.parse().unwrap(), upstream);
+        let change = RouteChange::insert(route_key(endpoint), Target::Node(to), weight);
         self.nodes[node].write_to(
             Address::Node,
-            Message::ControlPlane(ToControlPlane::UpstreamChanged(change.into())),
+            Message::ControlPlane(ToControlPlane::UpstreamChanged(change)),
         );
     }
 

@@ -29,6 +29,7 @@ use pico_core::log_event::LogEvent;
 use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
 };
+use pico_core::routing::RouteKey;
 use pico_core::rpc::StreamEvent;
 use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
 use pico_sim::defaults;
@@ -598,6 +599,11 @@ pub fn join_running_cluster(config: &mut NodeConfig) {
 /// Gives a node the cluster's key, without which nodes do not share managed objects.
 pub fn add_cluster_key(config: &mut NodeConfig) {
     config.gossip.as_mut().unwrap().keys = [gossip::Key::new([7; 32])].into_iter().collect();
+}
+
+/// Returns the routing key of an HTTP endpoint, or of an encoded name such as `~tcp~a`.
+pub fn route_key(name: &str) -> RouteKey {
+    RouteKey::decode(name.parse().unwrap())
 }
 
 /// Returns the number of the node whose gossip port has this address.

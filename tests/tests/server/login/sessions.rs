@@ -8,7 +8,7 @@ use crate::server::http2::{frame, headers};
 use crate::server::kit::Agent;
 use crate::server::management_kit::{self, ok};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
+use pico_core::endpoints::{Authentication, EndpointPattern, Rule, Rules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::server::ToControlPlane;
@@ -48,7 +48,7 @@ fn session_opens_no_other_host_or_endpoint() {
     world.log_in(CUSTOM, &ann());
     let mut hosts = Hosts::default();
     hosts.add(CUSTOM, &"dev".parse().unwrap()).unwrap();
-    world.tell_nodes(&ToControlPlane::Rules(EndpointRules::new(Vec::new(), hosts).rules()));
+    world.tell_nodes(&ToControlPlane::Rules(Rules::new(Vec::new(), hosts).into()));
     assert!(world.call(&format!("GET https://{CUSTOM}/"), "").values("identity").is_empty());
 }
 
@@ -307,23 +307,20 @@ fn removal_from_the_list_ends_only_the_access_of_that_user() {
 #[test]
 fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
     for (access, requires_tokens, stays_open) in [
-        (Some(Access::Basic(Users::default())), false, false),
-        (Some(Access::Token), true, false),
+        (Some(Authentication::Basic(Users::default())), false, false),
+        (Some(Authentication::Token), true, false),
         (None, true, false),
-        (Some(Access::Public), true, true),
+        (Some(Authentication::Public), true, true),
         (None, false, true),
     ] {
         let case = format!("{access:?} {requires_tokens}");
         let mut world = if requires_tokens { World::with(require_tokens) } else { World::new() };
         world.log_in(APP, &ann());
         let socket = world.open_websocket(APP);
-        let old = rules(&["ann@example.com"])
-            .of(&"app".parse().unwrap())
-            .unwrap()
-            .authenticating_rule()
-            .clone();
-        let new = access.map(|access| EndpointRule { access, ..old.into() }).into_iter().collect();
-        world.tell_nodes(&ToControlPlane::Rules(EndpointRules::new(new, Hosts::default()).rules()));
+        let pattern = EndpointPattern::parse("app").unwrap();
+        let new =
+            access.map(|authentication| Rule::new(pattern, authentication)).into_iter().collect();
+        world.tell_nodes(&ToControlPlane::Rules(Rules::new(new, Hosts::default()).into()));
         assert_eq!(world.is_open(&socket), stays_open, "{case}");
     }
 }
