@@ -302,7 +302,7 @@ fn refused_request_is_captured_with_the_agents_error_response() {
             ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
         });
     });
-    node.call(&mut rig, "GET", &[("X-Forwarded-For", "198.51.100.1")], true);
+    node.call(&mut rig, "GET", &[("x-pico-client", "198.51.100.1")], true);
     let shown = show(&mut rig, &mut inspector, 1);
     assert_eq!(json!([shown["status"], shown["error"]["code"]]), json!([403, "forbidden"]));
 }

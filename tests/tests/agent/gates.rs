@@ -312,7 +312,7 @@ fn only_credentials_and_allowlists_make_a_response_private() {
         (restricted_by("deny-networks", "192.0.2.8"), ""),
         (with_public_hooks(with_password()), ""),
     ] {
-        let headers = [&*password, ANN, "X-Forwarded-For: 192.0.2.7"];
+        let headers = [&*password, ANN, "x-pico-client: 192.0.2.7"];
         let served = Site::start(options).ask("GET", "/hooks/a", &headers);
         assert_eq!(
             (served.head.status.as_u16(), &*served.header("cache-control")),
@@ -387,7 +387,7 @@ fn link_is_exempt_from_paths_but_not_from_networks() {
     limits.paths = vec![pico_core::endpoints::PathPattern::parse("/docs/*").unwrap()];
     limits.networks = vec!["192.0.2.0/24".parse().unwrap()];
     let mut site = Site::start(options);
-    let (near, far) = ("X-Forwarded-For: 192.0.2.1", "X-Forwarded-For: 198.51.100.1");
+    let (near, far) = ("x-pico-client: 192.0.2.1", "x-pico-client: 198.51.100.1");
     assert_eq!(site.ask("GET", LINK, &[far]).head.status, 403);
     assert_eq!(site.ask("GET", LINK, &[near]).head.status, 303);
     assert_eq!(site.status("GET", &[near, COOKIE]), 404);
@@ -440,7 +440,7 @@ fn reload_keeps_the_tunnel_and_closes_only_the_websockets_that_it_refuses() {
         ("paths", "/", "/other"),
     ] {
         let mut site = Site::start(options(None));
-        let socket = site.websocket("X-Forwarded-For: 192.0.2.7");
+        let socket = site.websocket("x-pico-client: 192.0.2.7");
         site.reload(restricted_by(key, admitting));
         site.rig.pass([&mut site.node], 120);
         assert!(!site.has_closed(socket) && !site.node.peer_drains, "{key}");
@@ -491,8 +491,8 @@ fn banned_client_that_reconnects_during_a_handover_gets_no_grace_period() {
     let mut moved = restricted_by("deny-networks", "192.0.2.7");
     moved.listeners[0].service.port += 1;
     site.reload(moved);
-    let banned = site.websocket("X-Forwarded-For: 192.0.2.7");
-    let allowed = site.websocket("X-Forwarded-For: 192.0.2.8");
+    let banned = site.websocket("x-pico-client: 192.0.2.7");
+    let allowed = site.websocket("x-pico-client: 192.0.2.8");
     site.rig.pass([&mut site.node], 11);
     assert!(site.has_closed(banned) && !site.has_closed(allowed));
 }
@@ -500,7 +500,7 @@ fn banned_client_that_reconnects_during_a_handover_gets_no_grace_period() {
 #[test]
 fn ban_reaches_a_replaced_listener_that_drains() {
     let mut site = Site::start(options(None));
-    let socket = site.websocket("X-Forwarded-For: 192.0.2.7");
+    let socket = site.websocket("x-pico-client: 192.0.2.7");
     let mut moved = options(None);
     moved.listeners[0].service.port += 1;
     site.reload(moved);

@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::server::kit::{Agent, At, Rig, default_config, join_running_cluster};
+use crate::server::kit::{Agent, At, Rig, default_config, gossip_settings, join_running_cluster};
 use bytes::BytesMut;
 use pico_core::gossip::wire::{self, Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State};
@@ -112,7 +112,7 @@ fn meet(rig: &mut Rig, instance: u64, id: &str, there: SocketAddr) {
         addr: there,
         versions: (1, 1),
         id: NodeId::parse(id.as_bytes()).unwrap(),
-        notes: Vec::new(),
+        notes: gossip_settings(0).notes,
     };
     rig.datagram(there, packet(instance, &[Message::Member(member)]));
 }

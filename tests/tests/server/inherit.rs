@@ -1,13 +1,10 @@
 //! Restrictions add up: the rule key `inherit` (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, Rig, address, gossip_settings};
+use crate::server::kit::Rig;
 use crate::server::management_kit::{call, exchange, managed, ok};
-use bytes::BytesMut;
 use pico_core::Seed;
 use pico_core::endpoints::{EndpointPattern, Rules};
-use pico_core::gossip::wire::{Envelope, Message as Gossip};
-use pico_core::gossip::{self, METADATA_PROGRAM};
 use pico_core::host::{Address, Port};
 use pico_core::internal::rules::RuleKeys;
 use pico_core::internal::server::ToControlPlane;
@@ -193,47 +190,6 @@ fn rule_that_cannot_be_merged_closes_the_endpoints_that_inherit_it() {
     assert_eq!(visit(&mut one, "GET /", ""), 401);
     set_file(&mut one, &[("*", json!({"methods": ["GET"]}))]);
     assert_eq!(visit(&mut one, "GET /", ""), 401);
-}
-
-#[test]
-fn older_entry_node_reaches_no_endpoint_that_depends_on_inherit() {
-    let rig = &mut node(SecurityLevel::One, &[]);
-    ok(rig, "PUT /rules/a", r#"{"inherit": true, "methods": "GET"}"#);
-    ok(rig, "PUT /rules/b", r#"{"deny-networks": "10.0.0.1"}"#);
-    let mut agents = ["a", "b"].map(|id| (id, Agent::online(rig, 0, id)));
-    for (header, expected) in [("x-other", [0, 1]), ("x-pico-security-level", [1, 1])] {
-        let headers = [("x-pico-node", "0000000000000009"), ("x-pico-objects", "1"), (header, "1")];
-        let mut link = Agent::open(rig, 0, Port::Gossip, "/pico/v1/node", headers);
-        let calls = agents.each_mut().map(|(id, agent)| {
-            link.call(rig, &[("x-pico-endpoint", id)]);
-            agent.pump(rig);
-            agent.called.drain(..).count()
-        });
-        assert_eq!(calls, expected);
-    }
-}
-
-#[test]
-fn inherit_is_not_added_while_an_older_node_is_live() {
-    for (level, expected) in [(SecurityLevel::One, 200), (SecurityLevel::Two, 409)] {
-        let rig = Rig::with(1, |config| config.token_ports = vec![Port::Admin]);
-        let rig = &mut managed(rig.reconfigured(|config| config.security_level = level));
-        ok(rig, "PUT /rules/acme-*", r#"{"deny-networks": "10.0.0.1", "inherit": false}"#);
-        let mut older = gossip_settings(1);
-        older.notes = vec![(METADATA_PROGRAM, "0.1.4".into())];
-        let older = gossip::Machine::new(rig.now, older, &Seed::from_u64(1)).me().clone();
-        let mut hello = BytesMut::new();
-        Envelope { cluster: "pico", from: older.boot }.put(&mut hello);
-        Gossip::Member(older).put(&mut hello);
-        rig.datagram(address(1), hello);
-
-        let (_, refusal) = call(rig, "PATCH /rules/acme-*", r#"{"inherit": true}"#);
-        assert_eq!(refusal["code"], "unsupported_node");
-        let (status, rule) = call(rig, "PATCH /rules/acme-*", PASSWORD);
-        assert!(status == expected && rule["inherit"].is_null(), "{rule}");
-        let problems = ok(rig, "GET /status/problems?node=n0", "").to_string();
-        assert!(problems.contains("protection_not_enforced"), "{problems}");
-    }
 }
 
 /// A request of the property test: its endpoint, address, request line and credentials.

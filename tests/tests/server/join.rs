@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::admin::http;
-use crate::server::kit::{Rig, START, default_config};
+use crate::server::kit::{Rig, START, default_config, gossip_settings};
 use bytes::BytesMut;
 use pico_core::Machine as _;
 use pico_core::gossip::wire::{Envelope, Message};
@@ -175,7 +175,7 @@ fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
             addr: at("10.0.0.5"),
             versions: (1, 1),
             id: NodeId::parse(b"five").unwrap(),
-            notes: Vec::new(),
+            notes: gossip_settings(0).notes,
         };
         let mut bytes = BytesMut::new();
         Envelope { cluster: "pico", from: InstanceId(instance) }.put(&mut bytes);

@@ -299,37 +299,6 @@ fn unmarked_call_of_an_older_node_needs_a_declared_tunnel() {
 }
 
 #[test]
-fn unchecked_call_is_not_sent_to_an_older_node() {
-    let mut cluster = Cluster::with(&[1, 1], |config| config.security_level = Three);
-    let path = "/pico/v1/listener/a";
-    let agent = Agent::open(
-        &mut cluster.nodes[1],
-        0,
-        Port::Upstream,
-        path,
-        [("x-pico-audience", "public")],
-    );
-    cluster.agents.push((1, agent));
-    cluster.route(0, "a", 1);
-    cluster.mute.insert(1);
-    let client = cluster.ask(0, 0, "GET / HTTP/1.1\r\nhost: a.x\r\n\r\n");
-    // An older node's handshake lacks the mark.
-    let (_, dialed) = cluster.waiting.pop().unwrap();
-    let accepted = cluster.nodes[1].accept(0, Port::Gossip);
-    cluster.nodes[0].connect(dialed);
-    let handshake = cluster.nodes[0].bytes(dialed);
-    cluster.nodes[1].receive(accepted, &handshake);
-    let mut answer = cluster.nodes[1].bytes(accepted);
-    let at = answer.windows(14).position(|name| name == b"x-pico-checked").unwrap();
-    answer[at] = b'y';
-    cluster.nodes[0].receive(dialed, &answer);
-    cluster.links.push([(0, dialed), (1, accepted)]);
-    cluster.settle();
-    assert_eq!(status(&cluster.text(client)), 403);
-    assert!(cluster.idle(0));
-}
-
-#[test]
 fn level_3_revives_no_public_access_that_level_2_ignores() {
     for level in [Two, Three] {
         let site = &mut Deployment::new(&[level]);

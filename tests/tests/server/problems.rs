@@ -289,26 +289,24 @@ fn wrong_clocks_and_failed_joins_are_listed() {
 }
 
 #[test]
-fn another_node_contributes_even_if_it_lacks_the_query() {
-    for lacks in ["nothing", "/part/problems", "/part/"] {
+fn another_node_contributes_unless_it_lacks_the_query() {
+    for has_query in [true, false] {
         let mut cluster = Cluster::new(&[2, 1]);
         let [rig, other] = &mut cluster.nodes[..] else { unreachable!() };
         let _agents = [Agent::online(rig, 0, "shop"), serve(other, "shop", 500)];
         let operator = send(rig, PATH);
         while let Some(dial) = rig.take_dials().remove(&1) {
-            rig.serve(dial, |request| {
-                if String::from_utf8_lossy(request).contains(lacks) {
-                    return http(404, "{}");
-                }
-                other.answer_peer(request)
-            });
+            rig.serve(
+                dial,
+                |request| if has_query { other.answer_peer(request) } else { http(404, "{}") },
+            );
         }
         let (_, body) = response(rig, operator);
-        if lacks == "/part/" {
-            assert_eq!(body["missing"][0]["reason"], "unsupported");
-        } else {
+        if has_query {
             assert_eq!(lines(&body), ["failing service_5xx shop"]);
             assert_eq!(body["complete"], true);
+        } else {
+            assert_eq!(body["missing"][0]["reason"], "unsupported");
         }
     }
 }

@@ -1,22 +1,18 @@
-//! Records and revocations between several nodes, including nodes that predate records.
+//! Records and revocations between several nodes.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{
-    Cluster, add_cluster_key, address, default_config, gossip_settings, instance_id, seed,
-};
+use crate::server::kit::{Cluster, add_cluster_key, default_config, seed};
 use crate::server::management_kit::{self, ok};
-use crate::server::revocations::{removal, request};
+use crate::server::revocations::request;
+use pico_core::UnixTime;
 use pico_core::auth::{Grant, Revocation, Revoked, TokenName};
 use pico_core::gossip;
 use pico_core::host::{Address, Fault, Input, Port};
 use pico_core::internal::records::{Kind, Record};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::node::{Message, NodeConfig, SecurityLevel, StoredState};
-use pico_core::{Machine as _, Seed, UnixTime};
 use std::time::Duration;
 
-/// The number of the node that predates records.
-const OLD: usize = 9;
 /// Stands for a seed whose name does not resolve.
 const UNKNOWN_HOST: usize = 8;
 const SECOND: Duration = Duration::from_secs(1);
@@ -58,29 +54,6 @@ fn start_at_level_two(cluster: &mut Cluster, node: usize, seeds: &[usize]) {
         config.security_level = SecurityLevel::Two;
         config.storage = Some(StoredState::new(UnixTime::from_unix(0), records, Vec::new()));
     });
-}
-
-/// Starts the old node, which joins through the first node.
-fn start_old(cluster: &mut Cluster) {
-    let mut settings = gossip_settings(OLD);
-    settings.notes.clear();
-    cluster.old_node = Some(gossip::Machine::new(cluster.now(), settings, &Seed::from_u64(0)));
-    send_to_old(cluster, gossip::Input::Seeds(vec![address(0)]));
-}
-
-fn send_to_old(cluster: &mut Cluster, input: gossip::Input) {
-    let now = cluster.now();
-    cluster.old_node.as_mut().unwrap().handle(now, input);
-}
-
-fn revoke_on_old(cluster: &mut Cluster, revocation: &Revocation) {
-    send_to_old(cluster, gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 });
-}
-
-/// Returns the revocations that the old node has received from `node`.
-fn seen_by_old(cluster: &Cluster, node: usize) -> Vec<Revocation> {
-    let directory = cluster.old_node.as_ref().unwrap().directory(instance_id(node)).unwrap();
-    directory.iter().filter_map(|(entry, _)| Revocation::read(entry)).collect()
 }
 
 /// Passes an input to the control plane of the first node.
@@ -146,72 +119,6 @@ fn a_node_that_cannot_pull_records_becomes_ready_when_the_join_times_out() {
     c.blocks_pulls = false;
     c.pass(SECOND * 6);
     assert_eq!(c.nodes[1].node.records().iter(Kind::REVOCATION).count(), 1);
-}
-
-#[test]
-fn revocations_are_exchanged_with_an_older_node_that_joins_later() {
-    let c = &mut Cluster::default();
-    start(c, 0, &[]);
-    handle(c, request(revocation("new")));
-    c.pass(SECOND);
-    start_old(c);
-    revoke_on_old(c, &revocation("old"));
-    c.pass(SECOND * 3);
-    let both = [revocation("new"), revocation("old")];
-    assert_eq!(seen_by_old(c, 0), both);
-    assert_eq!(*c.nodes[0].revocations.all(), both.into());
-}
-
-#[test]
-fn an_older_node_does_not_bring_back_a_deleted_revocation() {
-    let c = &mut Cluster::default();
-    start(c, 0, &[]);
-    start_old(c);
-    revoke_on_old(c, &revocation("a"));
-    c.pass(SECOND * 3);
-    assert_eq!(c.nodes[0].revocations.all().len(), 1);
-    handle(c, removal("a"));
-    start(c, 1, &[0]);
-    c.pass(SECOND * 3);
-    for node in [0, 1] {
-        assert!(c.nodes[node].revocations.all().is_empty());
-        assert_eq!(seen_by_old(c, node), []);
-    }
-}
-
-#[test]
-fn issuer_scoped_revocation_is_widened_only_on_an_older_node() {
-    let c = &mut Cluster::default();
-    start(c, 0, &[]);
-    start(c, 1, &[0]);
-    start_old(c);
-    let mut scoped = revocation("ci");
-    scoped.name = scoped.name.with_issuer(&TokenName::new("a"));
-    handle(c, request(scoped.clone()));
-    c.pass(SECOND * 3);
-    let [seen] = &seen_by_old(c, 0)[..] else { panic!("expected one entry") };
-    assert_eq!(seen.name, TokenName::new("ci"));
-    revoke_on_old(c, seen);
-    c.pass(SECOND * 3);
-    for rig in &c.nodes {
-        assert_eq!(*rig.revocations.all(), [scoped.clone()].into());
-    }
-}
-
-#[test]
-fn revocation_beyond_the_capacity_of_an_older_node_is_not_confirmed() {
-    let c = &mut Cluster::default();
-    start(c, 0, &[]);
-    c.nodes[0].set_clock(1);
-    start_old(c);
-    c.pass(SECOND * 3);
-    restore(c, (1..4_096).map(|number| record(&number.to_string(), Some(b""))));
-    for (name, status) in [("last", 200), ("beyond", 503)] {
-        assert_eq!(c.request(0, &format!("POST /revocations?subject={name}")).0, status);
-        c.pass(SECOND / 10);
-    }
-    let enforced = c.nodes[0].revocations.all();
-    assert!(enforced.iter().any(|revocation| revocation.name == TokenName::new("beyond")));
 }
 
 #[test]

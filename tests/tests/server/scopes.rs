@@ -316,7 +316,7 @@ fn new_tenant_does_not_see_the_earlier_clients_of_its_names() {
 }
 
 #[test]
-fn other_nodes_filter_their_parts_and_older_nodes_contribute_nothing() {
+fn other_nodes_filter_their_parts_or_contribute_nothing() {
     let mut rig = managed(Rig::with(1, |config| config.token_ports = vec![Port::Admin]));
     let token = credential(&mut rig, "acme", "manage");
     let mut cluster =

@@ -3,7 +3,7 @@
 use super::{Agent, At, Rig, START, TICKS_MAX, address, admin, instance_id, node_at, route_key};
 use bytes::BytesMut;
 use pico_core::auth::Grant;
-use pico_core::gossip::{self, wire};
+use pico_core::gossip::wire;
 use pico_core::head::RequestHead;
 use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{InstanceId, StreamId, WorkerId};
@@ -28,8 +28,6 @@ pub struct Cluster {
     pub nodes: Vec<Rig>,
     /// The agents, each with the index of its node.
     pub agents: Vec<(usize, Agent)>,
-    /// A node that runs only gossip, like the versions that predate records.
-    pub old_node: Option<gossip::Machine>,
     /// The seconds by which each node's wall clock is ahead. Without an entry, the test sets it.
     pub clocks: Vec<i64>,
     /// The records that each node has stored.
@@ -239,9 +237,8 @@ impl Cluster {
         let until = self.now() + span;
         for _ in 0..TICKS_MAX {
             let deadlines = self.live_nodes().into_iter().map(|node| self.nodes[node].deadline());
-            let old_deadline = self.old_node.as_ref().and_then(gossip::Machine::deadline);
             let arrival = self.datagrams.front().map(|datagram| datagram.0);
-            let next = deadlines.chain([old_deadline, arrival]).flatten().min();
+            let next = deadlines.chain([arrival]).flatten().min();
             let next = next.filter(|at| *at <= until);
             self.tick(next.unwrap_or(until).max(self.now()));
             if next.is_none() {
@@ -382,7 +379,6 @@ impl Cluster {
             }
             self.nodes[node].tick(now);
         }
-        self.old_node.iter_mut().for_each(|old_node| old_node.tick(now));
         self.settle();
     }
 
@@ -462,19 +458,10 @@ impl Cluster {
                 self.datagrams.push_back((arrival, address(node), to, bytes.into()));
             }
         }
-        if let Some(old_node) = &mut self.old_node {
-            while let Some(action) = old_node.poll() {
-                if let gossip::Action::Datagram { to, bytes } = action {
-                    self.datagrams.push_back((arrival, old_node.me().addr, to, bytes.into()));
-                }
-            }
-        }
         let next = self.datagrams.pop_front_if(|datagram| datagram.0 <= now);
         let Some((_, from, to, bytes)) = next else { return false };
         if let Some(node) = self.running_node_at(to) {
             self.nodes[node].datagram(from, bytes);
-        } else if let Some(old_node) = self.old_node.as_mut().filter(|old| old.me().addr == to) {
-            old_node.handle(now, gossip::Input::Datagram { from, bytes });
         }
         true
     }
