@@ -4,6 +4,8 @@
 //! The benchmark only reports results and enforces no limits. Run it with `cargo bench -p pico-core
 //! --bench request`.
 
+mod kit;
+
 use bytes::BytesMut;
 use divan::{AllocProfiler, Bencher};
 use http::StatusCode;
@@ -11,7 +13,7 @@ use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::http1::client;
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, StreamId, WorkerId};
-use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
+use pico_core::node::{ControlPlane, Message, Worker};
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Seed, gossip, tunnel, ws};
 use std::collections::VecDeque;
@@ -45,7 +47,7 @@ impl Stage {
     fn new() -> Self {
         let name = gossip::NodeId::parse(b"bench").expect("a valid node ID");
         let address = ([127, 0, 0, 1], 8004).into();
-        let mut config = NodeConfig::new(gossip::Settings::new(name, InstanceId(1), address, 1));
+        let mut config = kit::node_config(gossip::Settings::new(name, InstanceId(1), address, 1));
         config.log_requests = false;
         let seed = Seed::from_u64(1);
         let node = ControlPlane::new(NOW, &config, &seed).expect("a valid configuration");
@@ -54,7 +56,8 @@ impl Stage {
         let (up, client) = (ids.issue(), ids.issue());
         let limits = Arc::new(Limits::default());
         let mut rng = Seed::from_u64(2).into_rng();
-        let (head, _) = ws::handshake::request(&mut rng, "pico", "/pico/v1/listener/bench");
+        let (mut head, _) = ws::handshake::request(&mut rng, "pico", "/pico/v1/listener/bench");
+        head.fields.push(b"x-pico-audience", b"public");
         let mut http = client::Machine::new(NOW, Arc::clone(&limits));
         http.handle(NOW, client::Input::Request { head, end: false, upgrade: true });
         let asked: Vec<u8> = http.outbox().pieces().flatten().copied().collect();

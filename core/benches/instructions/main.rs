@@ -9,6 +9,8 @@
 //! affect them, but a different compiler, build profile or C library does.
 
 mod growth;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod play;
 mod seat;
 

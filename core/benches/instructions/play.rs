@@ -104,19 +104,19 @@ impl Scenario {
     /// Returns the configuration of the node with index `at`.
     fn config(&self, at: usize) -> NodeConfig {
         let name = gossip::NodeId::parse(format!("node-{at}").as_bytes()).expect("valid node ID");
-        let mut config = NodeConfig::new(gossip::Settings::new(name, instance_id(at), NODE, 1));
+        let mut config =
+            crate::kit::node_config(gossip::Settings::new(name, instance_id(at), NODE, 1));
         match self.check {
             AccessCheck::Nothing => {}
             AccessCheck::Token => config.token_ports.push(Port::Proxy),
             AccessCheck::Rule => {
-                let rule = |endpoint: &str| Rule {
-                    methods: vec![Method::GET],
-                    paths: vec![PathPattern::parse("/api/*").expect("valid path pattern")],
-                    networks: vec!["192.0.2.0/24".parse().expect("valid network")],
-                    ..Rule::new(
-                        EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
-                        Authentication::Public,
-                    )
+                let rule = |endpoint: &str| {
+                    let pattern = EndpointPattern::parse(endpoint).expect("valid endpoint pattern");
+                    let mut rule = Rule::new(pattern, Authentication::Public);
+                    rule.methods = vec![Method::GET];
+                    rule.paths = vec![PathPattern::parse("/api/*").expect("valid path pattern")];
+                    rule.networks = vec!["192.0.2.0/24".parse().expect("valid network")];
+                    rule
                 };
                 let rules = ["other-*", "bench"].map(rule).into();
                 config.rules = Arc::new(Rules::new(rules, Hosts::default()));
@@ -345,10 +345,12 @@ fn peers(last: usize, scale: &Scale) -> Peers {
 
 fn agent(now: Instant, others: usize) -> AgentMachine {
     let listener = |name: String| {
-        ListenerOptions::new(
+        let mut listener = ListenerOptions::new(
             name.parse().expect("valid endpoint name"),
             agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() },
-        )
+        );
+        listener.public = true;
+        listener
     };
     let others = (0..others).map(|at| format!("bench-{at}"));
     let listeners = others.chain(["bench".to_owned()]).map(listener).collect();

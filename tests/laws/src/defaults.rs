@@ -1,13 +1,14 @@
 //! The configuration with which `pico server` runs by default.
 //!
 //! Test harnesses start from it, so that they test the mode that ships. `project::defaults` compares
-//! it with the result of the real loader.
+//! it with the result of the real loader. The only difference is that a harness never runs a trial
+//! server, so an endpoint is closed unless it is protected or declared public.
 
 use core::net::{Ipv6Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::gossip::{self, NodeId};
 use pico_core::id::InstanceId;
-use pico_core::node::NodeConfig;
+use pico_core::node::{NodeConfig, SecurityLevel};
 
 /// How long after its start a single server holds the calls that have no upstream.
 pub const STARTUP_HOLD: Duration = Duration::from_secs(2);
@@ -17,6 +18,7 @@ pub const STARTUP_HOLD: Duration = Duration::from_secs(2);
 /// The number of workers and the memory budget depend on the machine. Here, they are fixed.
 pub fn node_config(gossip: gossip::Settings) -> NodeConfig {
     let mut config = NodeConfig::new(gossip);
+    config.security_level = SecurityLevel::Three;
     config.gossip_port_is_secured = true;
     config.proxy_address = Some((Ipv6Addr::UNSPECIFIED, 8001).into());
     config.is_drain_delay_set = false;

@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
+use crate::server::kit::public_rule;
 use bytes::BytesMut;
 use http::StatusCode;
 use pico_core::agent::{ListenerId, Message, Options, TcpOptions};
-use pico_core::endpoints::{Authentication, EndpointPattern, Rule};
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Address, Input};
 use pico_core::http2::server as http2;
@@ -297,10 +297,8 @@ fn replays_that_never_end_are_limited_and_do_not_delay_a_shutdown() {
 #[test]
 fn refused_request_is_captured_with_the_agents_error_response() {
     let (mut rig, mut node, mut inspector) = start(|options| {
-        options.listeners[0].rule = Some(Rule {
-            networks: vec!["192.0.2.0/24".parse().unwrap()],
-            ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
-        });
+        options.listeners[0].rule =
+            Some(public_rule("a", |rule| rule.networks = vec!["192.0.2.0/24".parse().unwrap()]));
     });
     node.call(&mut rig, "GET", &[("x-pico-client", "198.51.100.1")], true);
     let shown = show(&mut rig, &mut inspector, 1);

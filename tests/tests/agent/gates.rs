@@ -439,7 +439,10 @@ fn reload_keeps_the_tunnel_and_closes_only_the_websockets_that_it_refuses() {
         ("methods", "GET", "PUT"),
         ("paths", "/", "/other"),
     ] {
-        let mut site = Site::start(options(None));
+        // Adding the first allowlist would change the declaration, which needs a new tunnel.
+        let first =
+            if key == "networks" { restricted_by(key, "192.0.2.0/24") } else { options(None) };
+        let mut site = Site::start(first);
         let socket = site.websocket("x-pico-client: 192.0.2.7");
         site.reload(restricted_by(key, admitting));
         site.rig.pass([&mut site.node], 120);

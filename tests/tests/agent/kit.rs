@@ -286,6 +286,7 @@ impl Node {
         {
             head.fields.push(b"x-pico-shortcut", shortcut);
         }
+        head.fields.push(b"x-pico-security-level", b"3");
         for (name, value) in more {
             head.fields.push(name.as_bytes(), value.as_bytes());
         }

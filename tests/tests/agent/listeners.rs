@@ -1,9 +1,8 @@
 //! Adding and removing listeners while an agent runs.
 
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, answered, settings};
+use crate::server::kit::public_rule;
 use pico_core::agent::{ListenerId, ListenerOptions, Message, Service, SettingsError};
-use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Authentication, Rule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::log_event::LogEvent;
@@ -180,10 +179,7 @@ fn a_new_rule_for_the_same_service_applies_before_the_handover() {
             replace(&mut rig, 0, options("a", "127.0.0.3"));
         }
         let mut new = options("a", host);
-        new.rule = Some(Rule {
-            methods: vec![http::Method::PUT],
-            ..Rule::new(EndpointPattern::from(&new.endpoint), Authentication::Public)
-        });
+        new.rule = Some(public_rule("a", |rule| rule.methods = vec![http::Method::PUT]));
         replace(&mut rig, 0, new);
         let stream = old.call(&mut rig, "GET", &[], true);
         assert_eq!(old.heard(stream).concat().contains("405"), is_denied);

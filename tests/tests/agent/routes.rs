@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, settings};
+use crate::server::kit::public_rule;
 use pico_core::agent::{
     HostHeader, ListenerId, ListenerOptions, Message, Options, PathPrefix, RouteOptions, Service,
 };
-use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Authentication, PathPattern, Rule};
+use pico_core::endpoints::PathPattern;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
@@ -41,10 +41,9 @@ fn online(options: Options) -> (Rig, Node) {
 }
 
 fn allowing(path: &str, mut listener: ListenerOptions) -> ListenerOptions {
-    listener.rule = Some(Rule {
-        paths: vec![PathPattern::parse(path).unwrap()],
-        ..Rule::new(EndpointPattern::from(&listener.endpoint), Authentication::Public)
-    });
+    listener.rule = Some(public_rule(listener.endpoint.as_str(), |rule| {
+        rule.paths = vec![PathPattern::parse(path).unwrap()]
+    }));
     listener
 }
 

@@ -5,10 +5,9 @@
 mod resumption;
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
+use crate::server::kit::public_rule;
 use pico_core::Reason;
 use pico_core::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options, TcpOptions};
-use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Authentication, Rule};
 use pico_core::event::Event;
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
@@ -28,6 +27,14 @@ fn options(proxy_protocol: Option<ProxyProtocol>) -> Options {
     let (mut options, mut tcp) = (settings(&["a"]), TcpOptions::default());
     tcp.proxy_protocol = proxy_protocol;
     options.listeners[0].tcp = Some(tcp);
+    options
+}
+
+/// Returns options with an allowlist. Adding a first one by a reload would replace the tunnel.
+fn allowing(network: &str) -> Options {
+    let mut options = options(None);
+    options.listeners[0].rule =
+        Some(public_rule("a", |rule| rule.networks = vec![network.parse().unwrap()]));
     options
 }
 
@@ -142,12 +149,9 @@ fn http_call_to_a_tcp_listener_and_the_reverse_are_refused() {
 
 #[test]
 fn forbidden_or_unreachable_tcp_call_is_reported_as_not_started() {
-    let open = Rule {
-        networks: vec!["192.0.2.0/24".parse().unwrap()],
-        ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
-    };
-    let far = Rule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..open.clone() };
-    let http = Rule { methods: vec![http::Method::CONNECT], ..open.clone() };
+    let open = public_rule("a", |rule| rule.networks = vec!["192.0.2.0/24".parse().unwrap()]);
+    let far = public_rule("a", |rule| rule.networks = vec!["10.0.0.0/8".parse().unwrap()]);
+    let http = public_rule("a", |rule| rule.methods = vec![http::Method::CONNECT]);
     for (rule, reason) in [(open, "ServiceUnreachable"), (far, "Forbidden"), (http, "Forbidden")] {
         let mut options = options(None);
         options.listeners[0].rule = Some(rule);
@@ -323,20 +327,28 @@ fn complete_data_waits_for_a_slow_service_after_its_client_has_gone() {
 }
 
 #[test]
+fn first_allowlist_replaces_the_tunnel_and_keeps_an_admitted_connection() {
+    let (mut rig, mut old) = online(options(None));
+    let (call, local) = connect(&mut rig, &mut old);
+    let listener = allowing("192.0.2.0/24").listeners.remove(0);
+    rig.input(Input::Letter(Message::replace_listener(ListenerId(0), listener).unwrap()));
+    let mut new = rig.online();
+    rig.pass([&mut old, &mut new], 120);
+    assert!(old.peer_drains && !rig.closed.contains(&local) && old.heard(call).is_empty());
+}
+
+#[test]
 fn reload_keeps_a_connection_unless_its_service_changes_or_its_client_is_denied() {
     for (port, network, is_kept) in [
         (SERVICE, "192.0.2.0/24", true),
         (SERVICE, "10.0.0.0/8", false),
         (1, "192.0.2.0/24", false),
     ] {
-        let (mut rig, mut node) = online(options(None));
+        let (mut rig, mut node) = online(allowing("192.0.0.0/8"));
         let (call, local) = connect(&mut rig, &mut node);
         let mut new = options(Some(ProxyProtocol::V1)).listeners.remove(0);
         new.service.port = port;
-        new.rule = Some(Rule {
-            networks: vec![network.parse().unwrap()],
-            ..Rule::new(EndpointPattern::from(&new.endpoint), Authentication::Public)
-        });
+        new.rule = Some(public_rule("a", |rule| rule.networks = vec![network.parse().unwrap()]));
         rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
         rig.pass([&mut node], 120);
         assert_eq!((!rig.closed.contains(&local), node.heard(call).is_empty()), (is_kept, is_kept));

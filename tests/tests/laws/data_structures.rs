@@ -181,7 +181,7 @@ fn routing_table_iterates_in_name_order_from_any_cursor() {
         let mut names = names.to_vec();
         names.sort();
         assert_eq!(routes.len(), names.len());
-        assert!(routes.entries().map(|(key, _)| key).eq(&names));
+        assert!(routes.after(None).map(|(id, _)| id).eq(names.iter().map(|key| &key.id)));
         let rest = routes.after(Some(&names[700].id)).map(|(id, _)| id);
         assert!(rest.eq(names[701..].iter().map(|key| &key.id)));
         assert!(names.iter().all(|name| routes.upstreams(name) == [upstream]));

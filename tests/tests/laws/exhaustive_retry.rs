@@ -427,6 +427,7 @@ fn request_gets_one_response_and_runs_twice_only_if_idempotent() {
     exhaust::all("one request, two upstreams", steps + 1, 500_000, |choices| play(choices, steps));
 }
 
-const HANDSHAKE: &[u8] = b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\n\
+const HANDSHAKE: &[u8] =
+    b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\nX-Pico-Audience: public\r\n\
     Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n";

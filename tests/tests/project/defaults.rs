@@ -20,6 +20,8 @@ fn harnesses_use_the_default_configuration_of_the_binary() {
     shipped.proxy_address = Some(proxy_address);
 
     let mut tested = defaults::node_config(shipped.gossip.clone().unwrap());
+    // A harness never runs a trial server.
+    tested.security_level = shipped.security_level;
     // These values depend on the machine and on the time.
     tested.workers = shipped.workers;
     tested.quotas.workers = shipped.workers;

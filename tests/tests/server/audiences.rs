@@ -3,7 +3,6 @@
 
 use crate::server::deployment::{ANN, Deployment, OFFICE, listener};
 use crate::server::inherit::{PASSWORD, warns};
-use pico_core::node::SecurityLevel::{One, Three, Two};
 use serde_json::{Value, json};
 
 fn changes(response: &Value) -> Vec<String> {
@@ -25,25 +24,21 @@ fn problem(site: &mut Deployment, reason: &str) -> Value {
 }
 
 #[test]
-fn moving_a_protected_domain_is_reported_and_needs_confirmation_at_level_3() {
-    for level in [One, Two, Three] {
-        let site = &mut Deployment::new(&[level, level]);
-        site.start(listener("acme-shop", ""));
-        site.start(listener("acme-store", "public"));
-        site.ok("PUT /rules/acme-shop", PASSWORD);
-        let added = site.ok("PUT /domains/www.acme.org", r#"{"endpoint": "acme-shop"}"#);
-        assert_eq!(changes(&added), ["www.acme.org: nobody -> password"]);
-        let body = r#"{"endpoint": "acme-store"}"#;
-        let (status, mut moved) = site.call("PUT /domains/www.acme.org", body);
-        assert_eq!(changes(&moved), ["www.acme.org: password -> anyone"]);
-        if level == Three {
-            assert_eq!((status, &moved["code"]), (409, &json!("confirmation_required")));
-            assert_eq!(site.visit("GET www.acme.org", ""), 401);
-            moved = site.ok("PUT /domains/www.acme.org?confirm=true", body);
-        }
-        assert!(warns(&moved, if level == One { "access_widened" } else { "credentials_changed" }));
-        assert_eq!(site.visit("GET www.acme.org", ""), 200);
-    }
+fn moving_a_protected_domain_is_reported_and_needs_confirmation() {
+    let site = &mut Deployment::new(2);
+    site.start(listener("acme-shop", ""));
+    site.start(listener("acme-store", "public"));
+    site.ok("PUT /rules/acme-shop", PASSWORD);
+    let added = site.ok("PUT /domains/www.acme.org", r#"{"endpoint": "acme-shop"}"#);
+    assert_eq!(changes(&added), ["www.acme.org: nobody -> password"]);
+    let body = r#"{"endpoint": "acme-store"}"#;
+    let (status, refusal) = site.call("PUT /domains/www.acme.org", body);
+    assert_eq!(changes(&refusal), ["www.acme.org: password -> anyone"]);
+    assert_eq!((status, &refusal["code"]), (409, &json!("confirmation_required")));
+    assert_eq!(site.visit("GET www.acme.org", ""), 401);
+    let moved = site.ok("PUT /domains/www.acme.org?confirm=true", body);
+    assert!(warns(&moved, "credentials_changed"));
+    assert_eq!(site.visit("GET www.acme.org", ""), 200);
 }
 
 #[test]
@@ -59,7 +54,7 @@ fn only_a_stated_grant_needs_no_confirmation() {
         (r#"{"methods": null}"#, false),
         (r#"{"inherit": false}"#, false),
     ] {
-        let site = &mut Deployment::new(&[Three]);
+        let site = &mut Deployment::new(1);
         site.start(listener("acme-a", "public"));
         site.ok("PUT /rules/acme-*", r#"{"paths": "/a*"}"#);
         site.ok("PUT /rules/acme-a", old);
@@ -74,7 +69,7 @@ fn only_a_stated_grant_needs_no_confirmation() {
 
 #[test]
 fn deleted_rule_closes_an_undeclared_site_and_may_open_an_offline_one() {
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.start(listener("acme-a", ""));
     let agent = site.start(listener("acme-b", "public"));
     site.ok("PUT /rules/acme-a", PASSWORD);
@@ -90,29 +85,30 @@ fn deleted_rule_closes_an_undeclared_site_and_may_open_an_offline_one() {
 
 #[test]
 fn long_list_of_changes_is_counted() {
-    let site = &mut Deployment::new(&[Two]);
+    let site = &mut Deployment::new(1);
     site.ok("PUT /rules/acme-a", PASSWORD);
     for number in 0..60 {
         site.ok(&format!("PUT /domains/d{number}.acme.org"), r#"{"endpoint": "acme-a"}"#);
     }
-    let deleted = site.ok("DELETE /rules/acme-a", "");
+    let deleted = site.ok("DELETE /rules/acme-a?confirm=true", "");
     assert_eq!((changes(&deleted).len(), &deleted["access_changes_total"]), (50, &json!(61)));
 }
 
 #[test]
 fn reload_logs_what_it_opens() {
-    let site = &mut Deployment::new(&[Two]);
-    site.start(listener("acme-a", ""));
+    let site = &mut Deployment::new(1);
+    site.start(listener("acme-a", "public"));
     let wide = "{endpoint: acme-*, users-file: users}";
     site.set_file(0, &format!("[{wide}]"));
-    let logged = site.set_file(0, &format!("[{{endpoint: acme-a, methods: GET}}, {wide}]"));
+    let logged =
+        site.set_file(0, &format!("[{{endpoint: acme-a, methods: GET, inherit: false}}, {wide}]"));
     assert_eq!(logged, ["acme-a.example.com: password -> some requests"]);
 }
 
 #[test]
 fn reports_show_the_most_open_node() {
-    let site = &mut Deployment::new(&[Two, Two]);
-    site.start(listener("acme-a", ""));
+    let site = &mut Deployment::new(2);
+    site.start(listener("acme-a", "public"));
     site.set_file(0, "[{endpoint: acme-a, users-file: users, public-paths: /hook}]");
     assert_eq!(site.ok("GET /status/traffic/endpoints/acme-a", "")["access"], json!([]));
     let explained = site.ok("GET /status/access?url=https://acme-a.example.com", "");
@@ -120,20 +116,20 @@ fn reports_show_the_most_open_node() {
     assert_eq!((&open["audience"], &open["nodes"]), (&json!("anyone"), &json!(["n1"])));
     assert_eq!(protected["conditions"][0]["source"], "rule acme-a in the endpoints file");
     let hook = site.ok("GET /status/access?url=https://acme-a.example.com/hook", "");
-    assert_eq!(hook["addresses"][0]["nodes"], json!(["n0", "n1"]));
+    assert_eq!([0, 1].map(|at| &hook["addresses"][at]["audience"]), ["anyone"; 2], "{hook}");
 }
 
 #[test]
 fn rule_that_protects_nothing_is_reported_with_the_likely_endpoint() {
     for name in ["acme-wiki.example.com", "www.acme.org", "acme-wkii", "wiki", "acem-*"] {
-        let site = &mut Deployment::new(&[Two]);
-        site.start(listener("acme-wiki", ""));
+        let site = &mut Deployment::new(1);
+        site.start(listener("acme-wiki", "public"));
         site.ok("PUT /domains/www.acme.org", r#"{"endpoint": "acme-wiki"}"#);
         site.set_file(0, &format!("[{{endpoint: {name}, users-file: users}}]"));
         assert_eq!(problem(site, "unknown_endpoint")["possible_endpoint"], "acme-wiki", "{name}");
     }
-    let site = &mut Deployment::new(&[Two]);
-    site.start(listener("acme-wiki", ""));
+    let site = &mut Deployment::new(1);
+    site.start(listener("acme-wiki", "public"));
     assert!(warns(&site.ok("PUT /rules/acme-wik", PASSWORD), "unknown_endpoint"));
     site.ok("PUT /rules/acme-wiki", PASSWORD);
     assert!(problem(site, "unknown_endpoint").is_null());
@@ -141,8 +137,8 @@ fn rule_that_protects_nothing_is_reported_with_the_likely_endpoint() {
 
 #[test]
 fn allowlisted_proxy_that_is_not_trusted_is_reported() {
-    let site = &mut Deployment::new(&[Two]);
-    site.start(listener("acme-a", ""));
+    let site = &mut Deployment::new(1);
+    site.start(listener("acme-a", "public"));
     site.ok("PUT /rules/acme-*", r#"{"networks": "192.0.2.7"}"#);
     site.fetch(OFFICE, "GET acme-a", ANN);
     site.fetch(OFFICE, "GET acme-invented", "x-forwarded-for: 203.0.113.5\r\n");
@@ -153,7 +149,7 @@ fn allowlisted_proxy_that_is_not_trusted_is_reported() {
 
 #[test]
 fn exemptions_that_replace_inherited_ones_are_reported() {
-    let site = &mut Deployment::new(&[Two]);
+    let site = &mut Deployment::new(1);
     site.ok("PUT /rules/acme-*", r#"{"users": ["ann:secret"], "public-paths": "/hooks/*"}"#);
     assert!(warns(&site.ok("PUT /rules/acme-a", r#"{"cors-preflight": true}"#), "rule_gap"));
     assert_eq!(problem(site, "exemptions_replaced")["name"], "acme-a");
@@ -162,7 +158,7 @@ fn exemptions_that_replace_inherited_ones_are_reported() {
 
 #[test]
 fn dropping_a_protected_path_needs_confirmation() {
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.ok("PUT /rules/acme-a", r#"{"users": ["ann:secret"], "protected-paths": "/a"}"#);
     site.ok("PATCH /rules/acme-a", r#"{"protected-paths": ["/a", "/b"]}"#);
     assert_eq!(site.call("PATCH /rules/acme-a", r#"{"protected-paths": "/b"}"#).0, 409);

@@ -41,7 +41,7 @@ fn restore_keeps_what_was_created_after_the_backup() {
             if step % 2 == 0 {
                 onboard(old, "old");
             } else {
-                ok(old, "DELETE /tenants/a", "");
+                ok(old, "DELETE /tenants/a?confirm=true", "");
             }
         }
         new.set_clock(UNIX + 100);
@@ -82,7 +82,7 @@ fn later_backup_names_the_objects_that_it_deletes() {
     let (old, new) = (&mut node(0), &mut node(1));
     onboard(old, "old");
     restore(new, &backup(old));
-    ok(old, "DELETE /tenants/a", "");
+    ok(old, "DELETE /tenants/a?confirm=true", "");
     let result = merge(old, new);
     assert_eq!(result["warning_codes"][0], "objects_changed");
     assert!(result["warnings"][0].as_str().unwrap().contains("tenant a"), "{result}");

@@ -18,7 +18,7 @@ use std::time::Duration;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn limit(rig: &mut Rig, limits: &str) {
-    ok(rig, "PUT /tenants/a", &format!(r#"{{"limits": {{{limits}}}}}"#));
+    ok(rig, "PUT /tenants/a", &format!(r#"{{"adopt": true, "limits": {{{limits}}}}}"#));
 }
 
 /// Returns a node whose tenant `a` has 1,000 bytes per second, and whose timeouts are short.

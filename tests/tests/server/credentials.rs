@@ -704,7 +704,7 @@ fn lists_with_plain_names_omit_other_tenants() {
 fn a_plain_name_is_lost_to_a_new_tenant_and_with_its_own_tenant() {
     for (line, body, status) in [
         ("PUT /tenants/bob", "", 101),
-        ("PUT /tenants/git", "", 403),
+        ("PUT /tenants/git", r#"{"adopt": true}"#, 403),
         ("PATCH /tenants/acme", r#"{"suspended": true}"#, 423),
         ("DELETE /tenants/acme", "", 401),
     ] {

@@ -13,7 +13,7 @@ use pico_core::event::{Event, ListenerAccess};
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::internal::server::ToControlPlane;
-use pico_core::node::{Message, NodeConfig, SecurityLevel, StoredState};
+use pico_core::node::{Message, NodeConfig, StoredState};
 use pico_core::routing::PublicUrl;
 use pico_io::config::in_memory;
 use serde_json::Value;
@@ -69,12 +69,11 @@ pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
 }
 
 impl Deployment {
-    /// Starts one node for each level. Any token covers `acme*`.
-    pub(crate) fn new(levels: &[SecurityLevel]) -> Self {
-        let config = |(node, level): (usize, &SecurityLevel)| {
+    /// Starts `count` nodes. Any token covers `acme*`.
+    pub(crate) fn new(count: usize) -> Self {
+        let config = |node| {
             let mut config = default_config(node);
             config.workers = 1;
-            config.security_level = *level;
             config.token_ports = vec![Port::Upstream, Port::Admin];
             config.public_url = PublicUrl::parse("https://*.example.com");
             add_cluster_key(&mut config);
@@ -83,13 +82,13 @@ impl Deployment {
             }
             config
         };
-        let configs: Vec<_> = levels.iter().enumerate().map(config).collect();
+        let configs: Vec<_> = (0..count).map(config).collect();
         let nodes =
             configs.iter().map(|config| accept_tokens(Rig::of(with_storage(config, Vec::new()))));
         let cluster = Cluster::of(nodes.collect());
         let mut deployment =
             Self { cluster, agents: Vec::new(), is_cut_off: false, reports_access: true, configs };
-        if levels.len() > 1 {
+        if count > 1 {
             deployment.pass(Duration::from_secs(6));
         }
         deployment

@@ -107,7 +107,10 @@ fn operators_domain_routes_at_once_and_names_its_missing_record() {
     assert_eq!(apex["missing_records"][1]["type"], "ALIAS");
     assert_eq!(ok(rig, PUT, &domain.to_string())["etag"], domain["etag"]);
     resolve(rig, &address(1));
-    assert_eq!(ok(rig, "PATCH /domains/shop.example.org", &to("api"))["status"], "active");
+    assert_eq!(
+        ok(rig, "PATCH /domains/shop.example.org?confirm=true", &to("api"))["status"],
+        "active"
+    );
     for (line, body, status) in [
         (PUT, "{}", 400),
         (PUT, &*to("~tcp~a"), 400),
@@ -176,7 +179,7 @@ fn claim_neither_blocks_nor_replaces_nor_reveals_another_tenants_domain() {
     assert_eq!(routed(rig), "acme");
     assert_eq!(call(unused, PUT, &to("acme")).0, 201);
 
-    ok(rig, PUT, &to("bob"));
+    ok(rig, &format!("{PUT}?confirm=true"), &to("bob"));
     assert_eq!((call_as(rig, "acme", GET, "").0, routed(rig)), (404, "bob"));
     for _ in 0..2 {
         assert_eq!((call_as(rig, "bob", DELETE, "").0, routed(rig)), (200, ""));

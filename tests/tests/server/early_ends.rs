@@ -1,7 +1,7 @@
 //! Services that end calls early must not attract traffic, and are ejected only for clear faults.
 
 use crate::server::kit::stream_events::{GET, fields};
-use crate::server::kit::{Cluster, data};
+use crate::server::kit::{Cluster, data, publish_tcp};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;
@@ -25,7 +25,11 @@ fn accepted(then: StreamEvent) -> Vec<StreamEvent> {
 /// agents are connected to `nodes`, and answer with `replies`.
 fn share(request: &str, nodes: [usize; 2], replies: [&[StreamEvent]; 2]) -> usize {
     let (path, key) = if request == CONNECT { ("a/tcp", "~tcp~a") } else { ("a", "a") };
-    let mut c = Cluster::new(&[1, 1]);
+    let mut c = if request == CONNECT {
+        Cluster::with(&[1, 1], publish_tcp)
+    } else {
+        Cluster::new(&[1, 1])
+    };
     for node in nodes {
         c.online(node, 0, path);
     }
@@ -84,7 +88,7 @@ fn postgres_replica_that_declines_tls_is_ejected() {
 
 #[test]
 fn lost_link_does_not_eject_a_tcp_replica() {
-    let mut c = Cluster::new(&[1, 1]);
+    let mut c = Cluster::with(&[1, 1], publish_tcp);
     c.online(1, 0, "a/tcp");
     c.online(0, 0, "a/tcp");
     c.route(0, "~tcp~a", 1);

@@ -9,7 +9,6 @@ use pico_core::event::Restriction;
 use pico_core::host::Port;
 use pico_core::internal::agent::AccessReport;
 use pico_core::log_event::LogEvent;
-use pico_core::node::SecurityLevel;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -36,8 +35,9 @@ fn problems(rig: &mut Rig) -> Value {
 
 #[test]
 fn status_and_agent_receive_the_combination_of_all_rules() {
-    let rig = &mut node(SecurityLevel::Two, &[]);
-    let mut agent = online(rig, "");
+    let rig = &mut node(&[]);
+    let path = "/pico/v1/listener/acme-a";
+    let mut agent = Agent::open_undeclared(rig, 0, Port::Upstream, path, [("x-pico-access", "1")]);
     set_file(rig, &[("*", json!({"deny-networks": ["10.0.0.1"]}))]);
     ok(rig, "PUT /rules/acme-*", PASSWORD);
     ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET", "public-paths": "/hook"}"#);
@@ -50,7 +50,7 @@ fn status_and_agent_receive_the_combination_of_all_rules() {
 
 #[test]
 fn restriction_of_an_agent_counts_only_if_all_replicas_have_it() {
-    let rig = &mut node(SecurityLevel::One, &[]);
+    let rig = &mut node(&[]);
     let mut first = online(rig, "");
     restrict(rig, &mut first, &[Restriction::Networks]);
     assert_eq!([access(rig), problems(rig)], [json!(["networks"]), json!([])]);
@@ -62,11 +62,11 @@ fn restriction_of_an_agent_counts_only_if_all_replicas_have_it() {
 
 #[test]
 fn open_agent_beside_a_protected_one_is_a_problem() {
-    for (protection, kind) in [("password", "access_differs"), ("exclusive", "open_standby")] {
-        let rig = &mut node(SecurityLevel::One, &[]);
+    for protection in ["password", "exclusive"] {
+        let rig = &mut node(&[]);
         online(rig, protection);
         let open = online(rig, "");
-        assert_eq!(problems(rig), json!([kind]));
+        assert_eq!(problems(rig), json!(["open_standby"]));
         rig.lose(open.at);
         assert_eq!(problems(rig), json!([]));
     }
@@ -74,9 +74,9 @@ fn open_agent_beside_a_protected_one_is_a_problem() {
 
 #[test]
 fn dropped_and_ignored_passwords_are_problems() {
-    let rig = &mut node(SecurityLevel::One, &[]);
+    let rig = &mut node(&[]);
     ok(rig, "PUT /rules/acme-*", PASSWORD);
-    ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);
+    ok(rig, "PUT /rules/acme-a?confirm=true", r#"{"methods": "GET", "inherit": false}"#);
     assert_eq!(problems(rig), json!(["rule_gap"]));
     ok(rig, "PATCH /rules/acme-a", r#"{"access": "public"}"#);
     assert_eq!(problems(rig), json!([]));
@@ -86,9 +86,9 @@ fn dropped_and_ignored_passwords_are_problems() {
 
 #[test]
 fn dropped_allowlist_is_a_problem() {
-    let rig = &mut node(SecurityLevel::One, &[]);
+    let rig = &mut node(&[]);
     ok(rig, "PUT /rules/acme-*", r#"{"networks": "10.0.0.0/8"}"#);
-    ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);
+    ok(rig, "PUT /rules/acme-a?confirm=true", r#"{"methods": "GET", "inherit": false}"#);
     assert_eq!(problems(rig), json!(["rule_gap"]));
     ok(rig, "PATCH /rules/acme-a", r#"{"networks": "192.0.2.7"}"#);
     assert_eq!(problems(rig), json!([]));
@@ -96,9 +96,9 @@ fn dropped_allowlist_is_a_problem() {
 
 #[test]
 fn exception_for_a_tcp_endpoint_is_a_problem_only_once_it_serves_http() {
-    let rig = &mut node(SecurityLevel::Two, &[]);
+    let rig = &mut node(&[]);
     ok(rig, "PUT /rules/acme-*", PASSWORD);
-    ok(rig, "PUT /rules/acme-a", r#"{"inherit": false}"#);
+    ok(rig, "PUT /rules/acme-a?confirm=true", r#"{"inherit": false}"#);
     assert_eq!(problems(rig), json!([]));
     online(rig, "");
     assert_eq!(problems(rig), json!(["rule_gap"]));
@@ -106,16 +106,20 @@ fn exception_for_a_tcp_endpoint_is_a_problem_only_once_it_serves_http() {
 
 #[test]
 fn rule_that_locks_the_owner_out_of_a_private_endpoint_says_so() {
-    for rule in [PASSWORD, r#"{"methods": "GET"}"#] {
-        let rig = &mut node(SecurityLevel::One, &[Port::Upstream]);
-        tcp_agent(rig, "tcp/private");
-        assert!(warns(&ok(rig, "PUT /rules/acme-*", rule), "owner_locked_out"));
-        assert_eq!(access(rig)[0], "blocked");
-        assert_eq!(problems(rig), json!(["blocked"]));
-        assert!(!warns(&ok(rig, "PUT /rules/acme-a", r#"{"inherit": false}"#), "owner_locked_out"));
-        assert_eq!([access(rig), problems(rig)], [json!(["private"]), json!([])]);
-        assert!(warns(&ok(rig, "DELETE /rules/acme-a", ""), "owner_locked_out"));
-    }
+    let locks_out =
+        |rig: &mut Rig, line: &str, rule: &str| warns(&ok(rig, line, rule), "owner_locked_out");
+    let rig = &mut node(&[Port::Upstream]);
+    tcp_agent(rig, "tcp/private");
+    assert!(!locks_out(rig, "PUT /rules/acme-*", PASSWORD));
+    assert!(locks_out(rig, "PATCH /rules/acme-*", r#"{"methods": "GET"}"#));
+    assert_eq!([access(rig)[0].take(), problems(rig)], [json!("blocked"), json!(["blocked"])]);
+    assert!(!locks_out(rig, "PUT /rules/acme-a?confirm=true", r#"{"inherit": false}"#));
+    assert_eq!([access(rig), problems(rig)], [json!(["token", "private"]), json!([])]);
+    assert!(locks_out(rig, "DELETE /rules/acme-a", ""));
+
+    ok(rig, "DELETE /rules/acme-*?confirm=true", "");
+    assert!(locks_out(rig, "PUT /rules/acme-a", PASSWORD));
+    assert_eq!([access(rig)[0].take(), problems(rig)], [json!("blocked"), json!(["blocked"])]);
 }
 
 #[test]
@@ -129,8 +133,7 @@ fn refusal_names_the_rule_and_the_key() {
         (PASSWORD, "users"),
     ] {
         // As in a program that embeds a node.
-        let rig =
-            node(SecurityLevel::Two, &[]).reconfigured(|config| config.log_refused_keys = false);
+        let rig = node(&[]).reconfigured(|config| config.log_refused_keys = false);
         let rig = &mut managed(rig);
         online(rig, "");
         ok(rig, "PUT /rules/acme-*", wide);
@@ -159,7 +162,7 @@ fn rules_that_admit_nobody_are_reported_as_blocked() {
         (r#"{"methods": "PUT"}"#, r#"{"methods": "POST"}"#, true),
         (r#"{"methods": "PUT"}"#, r#"{"methods": ["POST", "PUT"]}"#, false),
     ] {
-        let rig = &mut node(SecurityLevel::Two, &[]);
+        let rig = &mut node(&[]);
         online(rig, "");
         ok(rig, "PUT /rules/acme-*", wide);
         ok(rig, "PUT /rules/acme-a", narrow);
@@ -169,31 +172,28 @@ fn rules_that_admit_nobody_are_reported_as_blocked() {
 
 #[test]
 fn rule_change_names_the_tcp_endpoint_that_it_opens() {
-    for (rule, text) in [
-        (r#"{"access": "public"}"#, "CONNECT acme-a: token -> anyone"),
-        (PASSWORD, "CONNECT acme-a: token -> password"),
+    for (name, rule, text) in [
+        ("acme-*", r#"{"access": "public"}"#, "CONNECT acme-a: token -> anyone"),
+        ("acme-a", PASSWORD, "CONNECT acme-a: token -> password"),
     ] {
         for (suffix, is_opened) in [("tcp", true), ("tcp/private", false)] {
-            let rig = &mut node(SecurityLevel::Two, &[Port::Upstream]);
+            let rig = &mut node(&[Port::Upstream]);
             tcp_agent(rig, suffix);
-            let response = ok(rig, "PUT /rules/acme-*", rule).to_string();
+            let response = ok(rig, &format!("PUT /rules/{name}"), rule).to_string();
             assert_eq!(response.contains(text), is_opened, "{response}");
         }
     }
 }
 
 #[test]
-fn lost_bans_are_always_named_and_lost_passwords_at_level_two() {
-    for level in [SecurityLevel::One, SecurityLevel::Two] {
-        let rig = &mut node(level, &[]);
-        online(rig, "");
-        ok(rig, "PUT /rules/acme-*", PASSWORD);
-        ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": ["10.0.0.1", "192.0.2.7"]}"#);
-        let response = ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#);
-        assert!(response.to_string().contains("covers 192.0.2.7/32"), "{response}");
-        let response = ok(rig, "DELETE /rules/acme-*", "");
-        let is_named = response["warning_codes"].to_string().contains("credentials_changed");
-        assert!(response.to_string().contains("acme-a: password -> anyone"), "{response}");
-        assert_eq!(is_named, level == SecurityLevel::Two, "{response}");
-    }
+fn lost_bans_and_passwords_are_named() {
+    let rig = &mut node(&[]);
+    online(rig, "");
+    ok(rig, "PUT /rules/acme-*", PASSWORD);
+    ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": ["10.0.0.1", "192.0.2.7"]}"#);
+    let response = ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#);
+    assert!(response.to_string().contains("covers 192.0.2.7/32"), "{response}");
+    let response = ok(rig, "DELETE /rules/acme-*?confirm=true", "");
+    assert!(response.to_string().contains("acme-a: password -> anyone"), "{response}");
+    assert!(warns(&response, "credentials_changed"), "{response}");
 }

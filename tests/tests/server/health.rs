@@ -1,7 +1,7 @@
 //! Routing around paused and unhealthy agents and failing services.
 
 use crate::server::kit::stream_events::GET;
-use crate::server::kit::{Agent, Cluster, Rig};
+use crate::server::kit::{Agent, Cluster, Rig, publish_tcp};
 use crate::server::problems::problems;
 use http::StatusCode;
 use pico_core::Reason;
@@ -255,7 +255,7 @@ fn an_unhealthy_replica_degrades_its_endpoint_and_a_paused_one_does_not() {
 
 #[test]
 fn an_unhealthy_tcp_agent_is_not_chosen() {
-    let mut c = Cluster::new(&[2]);
+    let mut c = Cluster::with(&[2], publish_tcp);
     c.online(0, 0, "a/tcp");
     c.online(0, 1, "a/tcp");
     c.settle();

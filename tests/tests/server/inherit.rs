@@ -8,7 +8,7 @@ use pico_core::endpoints::{EndpointPattern, Rules};
 use pico_core::host::{Address, Port};
 use pico_core::internal::rules::RuleKeys;
 use pico_core::internal::server::ToControlPlane;
-use pico_core::node::{Message, SecurityLevel};
+use pico_core::node::Message;
 use pico_core::routing::Hosts;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -22,10 +22,9 @@ const ABROAD: &str = "203.0.113.5:5";
 pub(crate) const ADMITTED: u16 = 502;
 
 /// Returns a node on which the admin port and `ports` require tokens. Any token covers `acme*`.
-pub(crate) fn node(level: SecurityLevel, ports: &[Port]) -> Rig {
+pub(crate) fn node(ports: &[Port]) -> Rig {
     let tokens = [ports, &[Port::Admin]].concat();
-    let rig = Rig::with(1, |config| config.token_ports = tokens);
-    let mut rig = managed(rig.reconfigured(|config| config.security_level = level));
+    let mut rig = managed(Rig::with(1, |config| config.token_ports = tokens));
     rig.grant.as_mut().unwrap().endpoints = vec![EndpointPattern::parse("acme*").unwrap()];
     rig
 }
@@ -67,26 +66,25 @@ fn warns_about(response: &Value, endpoint: &str) -> bool {
 }
 
 #[test]
-fn new_rule_keeps_the_wider_password_at_level_2_or_on_request() {
-    for (level, rule, expected) in [
-        (SecurityLevel::Two, r#"{"methods": "GET"}"#, 401),
-        (SecurityLevel::Two, r#"{"methods": "GET", "public-paths": "/hook"}"#, 401),
-        (SecurityLevel::Two, r#"{"methods": "GET", "inherit": false}"#, ADMITTED),
-        (SecurityLevel::Two, r#"{"methods": "GET", "access": "public"}"#, ADMITTED),
-        (SecurityLevel::One, r#"{"methods": "GET", "inherit": true}"#, 401),
-        (SecurityLevel::One, r#"{"methods": "GET"}"#, ADMITTED),
+fn new_rule_keeps_the_wider_password_by_default() {
+    for (rule, expected) in [
+        (r#"{"methods": "GET"}"#, 401),
+        (r#"{"methods": "GET", "public-paths": "/hook"}"#, 401),
+        (r#"{"methods": "GET", "inherit": false}"#, ADMITTED),
+        (r#"{"methods": "GET", "access": "public"}"#, ADMITTED),
+        (r#"{"methods": "GET", "inherit": true}"#, 401),
     ] {
-        let rig = &mut node(level, &[]);
+        let rig = &mut node(&[]);
         ok(rig, "PUT /rules/acme-*", PASSWORD);
-        ok(rig, "PUT /rules/acme-a", rule);
-        assert_eq!(visit(rig, "GET /", ""), expected, "{level:?} {rule}");
+        ok(rig, "PUT /rules/acme-a?confirm=true", rule);
+        assert_eq!(visit(rig, "GET /", ""), expected, "{rule}");
         assert_eq!([visit(rig, "GET /", ANN), visit(rig, "PUT /", ANN)], [ADMITTED, 405]);
     }
 }
 
 #[test]
 fn only_a_request_that_names_inherit_removes_it() {
-    let rig = &mut node(SecurityLevel::One, &[]);
+    let rig = &mut node(&[]);
     ok(rig, "PUT /rules/acme-a", r#"{"inherit": true}"#);
     assert_eq!(ok(rig, "PUT /rules/acme-a", r#"{"paths": "/a"}"#)["inherit"], true);
     assert_eq!(ok(rig, "PATCH /rules/acme-a", r#"{"paths": "/b"}"#)["inherit"], true);
@@ -95,8 +93,8 @@ fn only_a_request_that_names_inherit_removes_it() {
 
 #[test]
 fn edited_ban_keeps_its_reach_and_the_wider_password() {
-    let rig = &mut node(SecurityLevel::One, &[]);
-    ok(rig, "PUT /rules/acme-b", r#"{"methods": "GET"}"#);
+    let rig = &mut node(&[]);
+    ok(rig, "PUT /rules/acme-b", r#"{"methods": "GET", "inherit": false}"#);
     for name in ["acme-*", "acme-a"] {
         ok(rig, &format!("PUT /rules/{name}"), r#"{"deny-networks": "203.0.113.5"}"#);
     }
@@ -112,7 +110,7 @@ fn edited_ban_keeps_its_reach_and_the_wider_password() {
 #[test]
 fn ban_does_not_make_an_exception_inherit_the_wider_grants() {
     for wide in [r#"{"access": "public"}"#, r#"{"passthrough": true}"#] {
-        let rig = &mut node(SecurityLevel::Two, &[Port::Upstream]);
+        let rig = &mut node(&[Port::Upstream]);
         ok(rig, "PUT /rules/acme-*", wide);
         ok(rig, "PUT /rules/acme-a", r#"{"inherit": false}"#);
         for ban in [
@@ -129,14 +127,18 @@ fn ban_does_not_make_an_exception_inherit_the_wider_grants() {
 #[test]
 fn wide_rule_names_the_endpoints_that_it_does_not_restrict() {
     for (wide, expected) in [
-        (PASSWORD, [true, true, false]),
-        (r#"{"access": "public", "deny-networks": "10.0.0.1"}"#, [true, true, false]),
+        (PASSWORD, [false, true, false]),
+        (r#"{"inherit": false, "users": ["ann:secret"]}"#, [true, true, false]),
+        (
+            r#"{"inherit": false, "access": "public", "deny-networks": "10.0.0.1"}"#,
+            [true, true, false],
+        ),
         (r#"{"inherit": true, "paths": "/a"}"#, [false, true, false]),
         (r#"{"inherit": true, "deny-networks": "10.0.0.1"}"#, [false; 3]),
     ] {
-        let rig = &mut node(SecurityLevel::One, &[]);
+        let rig = &mut node(&[]);
         set_file(rig, &[("acme-a", json!({"methods": ["GET"]}))]);
-        ok(rig, "PUT /rules/acme-b", r#"{"methods": "GET"}"#);
+        ok(rig, "PUT /rules/acme-b", r#"{"methods": "GET", "inherit": false}"#);
         ok(rig, "PUT /rules/acme-c", r#"{"methods": "GET", "inherit": true}"#);
         let rule = ok(rig, "PUT /rules/acme-*", wide);
         let named = ["acme-a", "acme-b", "acme-c"].map(|name| warns_about(&rule, name));
@@ -147,7 +149,7 @@ fn wide_rule_names_the_endpoints_that_it_does_not_restrict() {
 #[test]
 fn password_applies_beside_a_file_rule_but_never_replaces_its_token() {
     for (ports, with_password) in [(&[][..], ADMITTED), (&[Port::Proxy], 401)] {
-        let rig = &mut node(SecurityLevel::One, ports);
+        let rig = &mut node(ports);
         set_file(rig, &[("acme-*", json!({"methods": ["GET"]}))]);
         let rule =
             ok(rig, "PUT /rules/acme-a", r#"{"users": ["ann:secret"], "cors-preflight": true}"#);
@@ -159,15 +161,15 @@ fn password_applies_beside_a_file_rule_but_never_replaces_its_token() {
 }
 
 #[test]
-fn level_2_refuses_a_password_that_the_file_would_ignore() {
-    let rig = &mut node(SecurityLevel::Two, &[]);
+fn password_that_the_file_would_ignore_is_refused() {
+    let rig = &mut node(&[]);
     set_file(rig, &[("acme-*", json!({"access": "public"}))]);
     assert_eq!(call(rig, "PUT /rules/acme-a", PASSWORD).0, 409);
 }
 
 #[test]
 fn file_rules_apply_up_to_the_first_one_without_inherit() {
-    let rig = &mut node(SecurityLevel::One, &[]);
+    let rig = &mut node(&[]);
     let last = json!({"inherit": true, "paths": ["/b"], "deny-networks": ["203.0.113.5"]});
     let first = json!({"inherit": true, "paths": ["/a"]});
     set_file(rig, &[("*-a", first), ("acme-*", json!({"methods": ["GET"]})), ("*", last)]);
@@ -221,7 +223,7 @@ fn admitted_probes(rig: &mut Rig) -> Vec<Probe> {
     admitted
 }
 
-/// Runs random commands at level 2. Each command that only adds a restriction must take effect,
+/// Runs random commands. Each command that only adds a restriction must take effect,
 /// name its exceptions or fail, and must admit no request that was refused before.
 #[test]
 fn added_restriction_takes_effect_and_admits_nobody_new() {
@@ -247,7 +249,7 @@ fn added_restriction_takes_effect_and_admits_nobody_new() {
     for seed in 0..48 {
         let mut rng = Seed::from_u64(seed).into_rng();
         let mut pick = |count: usize| usize::try_from(rng.next_u32()).unwrap() % count;
-        let rig = &mut node(SecurityLevel::Two, &[[Port::Upstream, Port::Proxy][pick(2)]]);
+        let rig = &mut node(&[[Port::Upstream, Port::Proxy][pick(2)]]);
         let file =
             [json!({}), json!({"access": "public"}), json!({"inherit": true, "methods": ["GET"]})];
         set_file(rig, &[(["acme-a", "acme-*", "other", "other"][pick(4)], file[pick(3)].clone())]);
@@ -256,10 +258,10 @@ fn added_restriction_takes_effect_and_admits_nobody_new() {
             let (key, value) = RESTRICTIONS[pick(8)];
             let (status, stored) = call(rig, &format!("GET /rules/{name}"), "");
             if !stored[key].is_null() {
-                ok(rig, &format!("DELETE /rules/{name}"), "");
+                ok(rig, &format!("DELETE /rules/{name}?confirm=true"), "");
                 continue;
             } else if pick(2) == 0 {
-                call(rig, &format!("PUT /rules/{name}"), OTHER_RULES[pick(6)]);
+                call(rig, &format!("PUT /rules/{name}?confirm=true"), OTHER_RULES[pick(6)]);
                 continue;
             }
             let before = admitted_probes(rig);

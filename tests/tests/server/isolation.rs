@@ -64,19 +64,6 @@ fn the_last_node_is_isolated_unless_its_peer_left_gracefully() {
 }
 
 #[test]
-fn empty_nodes_that_reach_only_each_other_warn_at_level_one() {
-    let mut cluster = Cluster::with_clocks(&[0, 0], |node| {
-        node.seeds = vec![("seed".into(), 1)];
-    });
-    cluster.pass(SECOND * 6);
-    for line in ["GET /tenants", "POST /revocations?subject=ann"] {
-        let (status, response) = cluster.request(0, line);
-        assert_eq!((status, &response["warning_codes"][0]), (200, &json!("node_isolated")));
-    }
-    assert!(cluster.request(0, "GET /status/problems").1.to_string().contains("rules_missing"));
-}
-
-#[test]
 fn an_isolated_node_sends_goaway_after_a_request_without_an_upstream() {
     let gets_goaway = |mut cluster: Cluster| {
         let client = cluster.nodes[0].accept(0, Port::Proxy);
@@ -87,7 +74,13 @@ fn an_isolated_node_sends_goaway_after_a_request_without_an_upstream() {
         assert!(String::from_utf8_lossy(&output).contains("no_upstream"));
         has_goaway(&output)
     };
-    assert!(gets_goaway(joining(1, &[address(1)], Fault::Refused)));
+    // A node that has never had its cluster's rules refuses the request earlier.
+    let mut cluster = joining(2, &[address(1)], Fault::Refused);
+    cluster.nodes[1].resolve(|_| Ok(vec![address(0)]));
+    cluster.pass(SECOND * 10);
+    cluster.kill(1);
+    cluster.pass(SECOND * 40);
+    assert!(gets_goaway(cluster));
     assert!(!gets_goaway(Cluster::with_clocks(&[0], |_| {})));
 }
 

@@ -195,10 +195,8 @@ fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
         rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
         rig.pass(Timing::default().catch_up);
         assert_eq!(rig.log_events.contains(&LogEvent::Deserted), abort);
-        assert_eq!(
-            rig.log_events.contains(&LogEvent::Joined { nodes: 1, complete: false }),
-            !abort
-        );
+        let is_joined = |event: &LogEvent| matches!(event, LogEvent::Joined { .. });
+        assert!(!rig.log_events.iter().any(is_joined), "the node lacks its cluster's rules");
         assert_eq!(rig.is_done(), abort);
     }
 }

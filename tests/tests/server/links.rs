@@ -334,7 +334,7 @@ fn call_with_a_bad_endpoint_is_reset_and_the_link_stays_open() {
     }
     let stream = node.call(&mut rig, &[("x-pico-endpoint", "a"), ("x-pico-other", "1")]);
     let (called, head) = agent.called(&mut rig);
-    assert_eq!(head.fields.len(), 0, "{head:?}");
+    assert!(head.fields.iter().eq([(&b"x-pico-checked"[..], &b"0"[..])]), "{head:?}");
     agent.respond(&mut rig, called, &[("x-pico-kept", "1")], true);
     let events = node.heard(&mut rig, stream);
     assert!(events.iter().any(|event| matches!(event, StreamEvent::Response { end: true, .. })));

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::domains::public_node;
-use crate::server::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig, instance_id};
 use crate::server::management_kit::{node, ok};
 use crate::server::snapshot::rules;
 use pico_core::host::{Address, ConnectionInfo, Input, Port};
@@ -37,7 +37,11 @@ fn rule_applies_to_a_request_that_already_waits_on_an_open_connection() {
     assert_eq!(rig.text(client).matches("HTTP/1.1 403").count(), 2);
     assert_eq!(ask(rig, CONNECT), 403);
 
-    ok(rig, "PUT /rules/acme-api", r#"{"users": {"ann": "secret"}}"#);
+    ok(
+        rig,
+        "PUT /rules/acme-api?confirm=true",
+        r#"{"users": {"ann": "secret"}, "inherit": false}"#,
+    );
     rig.receive(client, get("shop.example.org").as_bytes());
     assert_eq!(status(rig, client), 401);
 }
@@ -49,7 +53,10 @@ fn values_are_split_and_cleaned_as_in_flags() {
     assert_eq!(rule["allow"], serde_json::json!(["*@x.org", "group:a,b"]));
     assert_eq!(rule["methods"], serde_json::json!(["GET", "PUT"]));
     assert!(rule["warnings"].to_string().contains("group:a,b"), "{rule}");
-    assert_eq!(ok(rig, "PUT /rules/a", r#"{"users": ["“ann:x”"]}"#)["users"][0], "ann");
+    assert_eq!(
+        ok(rig, "PUT /rules/a?confirm=true", r#"{"users": ["“ann:x”"]}"#)["users"][0],
+        "ann"
+    );
 }
 
 #[test]
@@ -130,7 +137,7 @@ fn exempt_preflight_receives_only_the_cors_headers() {
 #[test]
 fn file_takes_precedence_and_its_reload_keeps_the_managed_rules() {
     let rig = &mut node(0);
-    ok(rig, "PUT /rules/web", CLOSED);
+    ok(rig, "PUT /rules/web", r#"{"networks": "10.0.0.0/8", "inherit": false}"#);
     ok(rig, "PUT /rules/acme", CLOSED);
     ok(rig, "PUT /domains/a.example.org", r#"{"endpoint": "acme"}"#);
     rig.write_to(
@@ -162,8 +169,8 @@ fn clients_are_refused_while_their_tenant_is_suspended_or_the_node_is_pending() 
     let requests = [&*get("acme-api.x"), CONNECT, &*get("acme2.x")];
     ok(rig, "PUT /tenants/acme", r#"{"suspended": true}"#);
     assert_eq!(requests.map(|it| ask(rig, it)), [403, 403, 502]);
-    ok(rig, "DELETE /tenants/acme", "");
-    assert_eq!(requests.map(|it| ask(rig, it)), [502; 3]);
+    ok(rig, "DELETE /tenants/acme?confirm=true", "");
+    assert_eq!(requests.map(|it| ask(rig, it)), [502, 407, 502]);
 
     let mut snapshot = Arc::clone(rig.node.snapshot());
     Arc::make_mut(&mut Arc::make_mut(&mut snapshot).registry).is_pending = true;
@@ -180,7 +187,7 @@ fn only_the_affected_agents_receive_new_urls_and_access_reports() {
     });
     ok(rig, "PUT /domains/shop.example.org", r#"{"endpoint": "acme-api"}"#);
     assert!(rig.text(own.at).contains("https://shop.example.org"));
-    for rule in ["PUT /rules/acme-*", "DELETE /rules/acme-*", "PUT /rules/acme-api"] {
+    for rule in ["PUT /rules/acme-*", "DELETE /rules/acme-*?confirm=true", "PUT /rules/acme-api"] {
         ok(rig, rule, CLOSED);
         assert!(!rig.bytes(own.at).is_empty(), "{rule}");
     }
@@ -193,8 +200,8 @@ fn entry_node_that_does_not_enforce_rules_reaches_only_endpoints_without_one() {
     ok(rig, "PUT /rules/a", CLOSED);
     let mut agents = ["a", "b"].map(|id| (id, Agent::online(rig, 0, id)));
     for (header, expected) in [("x-other", [0, 1]), ("x-pico-objects", [1, 1])] {
-        let headers = [("x-pico-node", "0000000000000009"), (header, "1")];
-        let mut link = Agent::open(rig, 0, Port::Gossip, "/pico/v1/node", headers);
+        let headers = [("x-pico-security-level", "3"), (header, "1")];
+        let mut link = Agent::link_with(rig, 0, instance_id(8), &headers);
         let calls = agents.each_mut().map(|(id, agent)| {
             link.call(rig, &[("x-pico-endpoint", id)]);
             agent.pump(rig);

@@ -211,10 +211,10 @@ fn request_warns_about_what_it_replaces_without_naming_it() {
         (rule, r#"{"users": {"ed": "5"}}"#, "users_removed", r#"["ed"]"#),
         (rule, r#"{"users": null}"#, "keys_removed", "null"),
     ] {
-        let json = ok(rig, line, body);
+        let json = ok(rig, &format!("{line}?confirm=true"), body);
         let codes = [code, "not_durable"].into_iter().filter(|it| !it.is_empty());
         let mut received = json["warning_codes"].as_array().unwrap().clone();
-        received.retain(|code| code != "access_widened");
+        received.retain(|code| code != "access_widened" && code != "credentials_changed");
         assert_eq!(received, codes.collect::<Vec<_>>(), "{line} {body}");
         assert_eq!(json["users"].to_string(), users);
     }
@@ -305,8 +305,8 @@ fn concurrent_changes_keep_the_restrictions_of_both_sides() {
 #[test]
 fn concurrent_denylists_are_joined() {
     let (mut one, mut other, _) = partitioned();
-    ok(&mut one, "PUT /rules/acme-api", r#"{"deny-networks": "192.0.2.0/24"}"#);
-    ok(&mut other, "PUT /rules/acme-api", r#"{"deny-networks": "10.0.0.0/8"}"#);
+    ok(&mut one, "PUT /rules/acme-api?confirm=true", r#"{"deny-networks": "192.0.2.0/24"}"#);
+    ok(&mut other, "PUT /rules/acme-api?confirm=true", r#"{"deny-networks": "10.0.0.0/8"}"#);
     exchange(&mut one, &mut other);
     let rule = ok(&mut one, "GET /rules/acme-api", "");
     assert_eq!(rule["deny-networks"], json!(["10.0.0.0/8", "192.0.2.0/24"]));
@@ -320,11 +320,16 @@ fn rule_that_leaves_an_endpoint_open_has_a_warning() {
         ("acme-*", wide, Some("does not apply to acme")),
         ("acme", wide, None),
         ("acme-*", wide, None),
-        ("acme-a", r#"{"methods": "GET"}"#, Some("drops its password and networks")),
-        ("acme-a", r#"{"users": ["bob:pw"]}"#, Some("drops its networks")),
+        (
+            "acme-a",
+            r#"{"methods": "GET", "inherit": false}"#,
+            Some("drops its password and networks"),
+        ),
+        ("acme-a", r#"{"users": ["bob:pw"], "inherit": false}"#, Some("drops its networks")),
         ("acme-a", wide, None),
     ] {
-        let warnings = ok(rig, &format!("PUT /rules/{name}"), rule)["warnings"].to_string();
+        let warnings =
+            ok(rig, &format!("PUT /rules/{name}?confirm=true"), rule)["warnings"].to_string();
         assert_eq!(warnings.contains("the rule for"), expected.is_some(), "{warnings}");
         assert!(expected.is_none_or(|it| warnings.contains(it)), "{warnings}");
     }
@@ -397,7 +402,7 @@ fn concurrent_change_does_not_restore_a_deleted_exception_to_a_pattern() {
 #[test]
 fn new_tenant_inherits_nothing_from_a_deleted_tenant_with_its_name() {
     let (mut one, mut other, _) = partitioned();
-    ok(&mut one, "DELETE /tenants/acme", "");
+    ok(&mut one, "DELETE /tenants/acme?confirm=true", "");
     ok(&mut one, "PUT /tenants/acme", "");
     ok(&mut one, "PUT /rules/acme-web", r#"{"paths": "/new"}"#);
     ok(&mut other, "PUT /rules/acme-web", r#"{"paths": "/old"}"#);
@@ -413,8 +418,8 @@ fn new_tenant_inherits_nothing_from_a_deleted_tenant_with_its_name() {
 #[test]
 fn deletion_of_a_tenant_does_not_conflict_with_the_rules_of_its_successor() {
     let (mut one, mut other, _) = partitioned();
-    ok(&mut one, "DELETE /tenants/acme", "");
-    ok(&mut other, "DELETE /tenants/acme", "");
+    ok(&mut one, "DELETE /tenants/acme?confirm=true", "");
+    ok(&mut other, "DELETE /tenants/acme?confirm=true", "");
     ok(&mut other, "PUT /tenants/acme", "");
     ok(&mut other, "PUT /rules/acme-api", r#"{"users": ["dan:4"]}"#);
     exchange(&mut one, &mut other);

@@ -5,7 +5,6 @@
 
 use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use crate::server::inherit::PASSWORD;
-use pico_core::node::SecurityLevel;
 use pico_sim::effort;
 use serde_json::Value;
 use std::time::Duration;
@@ -90,8 +89,6 @@ struct Visit {
     is_refused: bool,
     /// Whether an operation has granted the visit since its refusal began.
     is_granted: bool,
-    /// Whether an operation has reported the address since the visit was last refused.
-    is_reported: bool,
 }
 
 struct Run {
@@ -103,8 +100,8 @@ struct Run {
 }
 
 impl Run {
-    fn new(level: SecurityLevel) -> Self {
-        let mut site = Deployment::new(&[level]);
+    fn new() -> Self {
+        let mut site = Deployment::new(1);
         site.ok("PUT /tenants/acme", "{}");
         site.ok("PUT /rules/acme-*", PASSWORD);
         site.ok("PUT /rules/acme-open", r#"{"access": "public"}"#);
@@ -129,7 +126,6 @@ impl Run {
                     credentials,
                     is_refused: false,
                     is_granted: false,
-                    is_reported: false,
                 });
             }
         }
@@ -139,29 +135,26 @@ impl Run {
         run
     }
 
-    /// Performs an operation. For a command or a reload, returns the changes that it has reported.
-    fn perform(&mut self, operation: Operation) -> Option<String> {
+    fn perform(&mut self, operation: Operation) {
         match operation {
             Request(line, body, grant) => {
-                let (status, response) = self.site.call(line, body);
+                let (status, _) = self.site.call(line, body);
                 if status < 300 {
                     self.note_request(line, status);
                     self.grant(grant);
                 }
-                return Some(addresses(&response));
             }
             Confirmed(line) => {
-                let (status, mut response) = self.site.call(line, "");
+                let (status, response) = self.site.call(line, "");
                 if status == 409 {
                     let shown = addresses(&response);
                     self.grant_if(|visit, _| shown.contains(visit.name));
-                    response = self.site.ok(&format!("{line}?confirm=true"), "");
+                    self.site.ok(&format!("{line}?confirm=true"), "");
                 }
-                return Some(addresses(&response));
             }
             File(text, grant) => {
                 self.grant(grant);
-                return Some(self.site.set_file(0, text).join(" "));
+                self.site.set_file(0, text);
             }
             Start(endpoint, flags, grant) => {
                 self.public_endpoints.extend((flags == "public").then_some(endpoint));
@@ -191,7 +184,6 @@ impl Run {
                 self.grant(User(ANN));
             }
         }
-        None
     }
 
     fn note_request(&mut self, line: &str, status: u16) {
@@ -234,7 +226,6 @@ impl Run {
                 }
                 400..500 => {
                     visit.is_granted &= std::mem::replace(&mut visit.is_refused, true);
-                    visit.is_reported = false;
                 }
                 // An endpoint without an agent neither admits nor refuses.
                 _ => {}
@@ -261,9 +252,9 @@ fn for_each_sequence(check: impl Fn([Operation; 3]) + Sync) {
 }
 
 #[test]
-fn no_sequence_opens_a_site_at_level_3() {
+fn no_sequence_opens_a_site() {
     for_each_sequence(|sequence| {
-        let mut run = Run::new(SecurityLevel::Three);
+        let mut run = Run::new();
         for operation in sequence {
             run.perform(operation);
             let openings = run.openings();
@@ -273,25 +264,13 @@ fn no_sequence_opens_a_site_at_level_3() {
 }
 
 #[test]
-fn every_opening_by_a_command_or_a_reload_is_reported_at_level_2() {
-    for_each_sequence(|sequence| {
-        let mut run = Run::new(SecurityLevel::Two);
-        for operation in sequence {
-            let report = run.perform(operation);
-            for visit in &mut run.visits {
-                visit.is_reported |= report.as_ref().is_none_or(|text| text.contains(visit.name));
-            }
-            for visit in run.openings() {
-                assert!(visit.is_reported, "{operation:?} in {sequence:?} opens {visit:?}");
-            }
-        }
-    });
-}
-
-#[test]
-fn law_detects_the_openings_of_level_2() {
-    for operation in [OPERATIONS[1], OPERATIONS[8], Operation::LoseState] {
-        let mut run = Run::new(SecurityLevel::Two);
+fn law_detects_an_opening_that_is_not_labeled_as_a_grant() {
+    for operation in [
+        Request("DELETE /rules/acme-*?confirm=true", "", Nothing),
+        Request("PUT /domains/www.acme.org?confirm=true", r#"{"endpoint": "acme-open"}"#, Nothing),
+        Request("PUT /rules/acme-shop", r#"{"access": "public"}"#, Nothing),
+    ] {
+        let mut run = Run::new();
         run.perform(operation);
         assert!(!run.openings().is_empty(), "{operation:?}");
     }

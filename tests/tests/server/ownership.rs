@@ -8,22 +8,20 @@ use crate::server::management_kit::{UNIX, call, exchange, managed, ok};
 use crate::server::ports::ported;
 use crate::server::tcp::accept;
 use pico_core::host::{ConnectionInfo, Port};
-use pico_core::node::{PortRange, SecurityLevel};
+use pico_core::node::PortRange;
 use pico_core::routing::PublicUrl;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 pub(super) const PASSWORD: &str = r#"{"users": {"ann": "sesame"}}"#;
 const MANAGE: &str = r#"{"scope": "manage"}"#;
-const LEVELS: [SecurityLevel; 2] = [SecurityLevel::One, SecurityLevel::Two];
 
 /// Returns a node with the tenant `acme`, on which a signed token covers all names.
-pub(super) fn node(number: usize, level: SecurityLevel) -> Rig {
+pub(super) fn node(number: usize) -> Rig {
     let tokens = vec![Port::Admin, Port::Upstream];
     let mut rig = managed(Rig::numbered(number, 2, |config| {
         config.token_ports = tokens;
         config.agents_on_proxy_port = true;
-        config.security_level = level;
         config.public_url = Some(PublicUrl::parse("http://*.pico.test").unwrap());
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 100..=101));
     }));
@@ -55,15 +53,22 @@ pub(super) fn admits(rig: &mut Rig, endpoint: &str) -> [bool; 2] {
 #[test]
 fn rule_stays_closed_when_a_tenant_comes_and_goes() {
     for (rule, endpoint) in [("git", "git"), ("git-*", "git-web")] {
-        for (method, body) in [("GET", ""), ("PUT", r#"{"access": "public"}"#), ("DELETE", "")] {
-            let rig = &mut node(0, SecurityLevel::One);
+        for (method, query, body) in [
+            ("GET", "", ""),
+            ("PUT", "", r#"{"access": "public"}"#),
+            ("DELETE", "?confirm=true", ""),
+        ] {
+            let rig = &mut node(0);
             for _ in 0..2 {
-                ok(rig, &format!("PUT /rules/{rule}"), PASSWORD);
-                ok(rig, "PUT /tenants/git", "");
+                ok(rig, &format!("PUT /rules/{rule}?confirm=true"), PASSWORD);
+                ok(rig, "PUT /tenants/git", r#"{"adopt": true}"#);
                 assert_eq!(admits(rig, endpoint), [false, true]);
-                ok(rig, &format!("{method} /rules/{rule}"), body);
+                ok(rig, &format!("{method} /rules/{rule}{query}"), body);
                 ok(rig, "PUT /rules/git-own", PASSWORD);
-                assert!(warning(&ok(rig, "DELETE /tenants/git", ""), "rule_closed").is_some());
+                assert!(
+                    warning(&ok(rig, "DELETE /tenants/git?confirm=true", ""), "rule_closed")
+                        .is_some()
+                );
                 assert_eq!(admits(rig, endpoint), [false, false], "{method} {rule}");
                 assert_eq!(call(rig, "GET /rules/git-own", "").0, 404);
             }
@@ -73,7 +78,7 @@ fn rule_stays_closed_when_a_tenant_comes_and_goes() {
 
 #[test]
 fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
-    let [mut one, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
+    let [mut one, mut other] = [0, 1].map(node);
     create(&mut one, PLAIN);
     ok(&mut one, "PUT /rules/git", PASSWORD);
     other.set_clock(UNIX + 1);
@@ -85,19 +90,22 @@ fn rule_that_a_partition_hid_from_the_takeover_is_closed_too() {
 
 #[test]
 fn rule_from_a_late_clock_is_deleted_with_its_tenant() {
-    let [mut late, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
+    let [mut late, mut other] = [0, 1].map(node);
     create(&mut late, PLAIN);
     other.set_clock(UNIX + 10);
     ok(&mut other, "PUT /tenants/git", "");
     exchange(&mut late, &mut other);
     ok(&mut late, "PUT /rules/git-own", PASSWORD);
-    assert_eq!(warning(&ok(&mut late, "DELETE /tenants/git", ""), "rule_closed"), None);
+    assert_eq!(
+        warning(&ok(&mut late, "DELETE /tenants/git?confirm=true", ""), "rule_closed"),
+        None
+    );
     assert_eq!(call(&mut late, "GET /rules/git-own", "").0, 404);
     ok(&mut late, "PUT /tenants/git", "");
 }
 
 #[test]
-fn takeover_warns_and_needs_adopt_at_level_two() {
+fn takeover_warns_and_needs_adopt() {
     let uses: [fn(&mut Rig); 7] = [
         |rig| {
             let agent = online(rig, "git-web", "signed");
@@ -111,50 +119,50 @@ fn takeover_warns_and_needs_adopt_at_level_two() {
         |rig| drop(ok(rig, "PUT /domains/git.pico.test", r#"{"endpoint": "acme"}"#)),
         |rig| drop(ok(rig, "PUT /domains/*.git.pico.test", r#"{"endpoint": "acme"}"#)),
     ];
-    for level in LEVELS {
-        for use_name in uses {
-            let rig = &mut node(0, level);
-            use_name(rig);
-            assert_eq!(warning(&ok(rig, "PUT /tenants/gi", ""), "plain_name_taken"), None);
-            let (status, mut response) = call(rig, "PUT /tenants/git", "");
-            if level == SecurityLevel::Two {
-                assert_eq!((status, &response["field"]), (409, &json!("adopt")));
-                response = ok(rig, "PUT /tenants/git", r#"{"adopt": true}"#);
-            }
-            assert!(warning(&response, "plain_name_taken").is_some(), "{response}");
-        }
+    for use_name in uses {
+        let rig = &mut node(0);
+        use_name(rig);
+        assert_eq!(warning(&ok(rig, "PUT /tenants/gi", ""), "plain_name_taken"), None);
+        let (status, refusal) = call(rig, "PUT /tenants/git", "");
+        assert_eq!((status, &refusal["field"]), (409, &json!("adopt")));
+        let response = ok(rig, "PUT /tenants/git", r#"{"adopt": true}"#);
+        assert!(warning(&response, "plain_name_taken").is_some(), "{response}");
     }
 }
 
 #[test]
 fn domain_below_another_tenants_wildcard_warns() {
-    let rig = &mut node(0, SecurityLevel::One);
+    let rig = &mut node(0);
     ok(rig, "PUT /domains/*.acme.test", r#"{"endpoint": "acme"}"#);
-    let response = ok(rig, "PUT /domains/pay.acme.test", r#"{"endpoint": "bob"}"#);
+    let response = ok(rig, "PUT /domains/pay.acme.test?confirm=true", r#"{"endpoint": "bob"}"#);
     assert!(warning(&response, "domain_moved").is_some());
 }
 
 #[test]
-fn second_holder_of_plain_names_is_refused_or_reported() {
-    for level in LEVELS {
-        let rig = &mut node(0, level);
-        let is_shared = level == SecurityLevel::One;
-        let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 1}"#);
-        ok(rig, "PUT /tenants/bob", "");
-        assert_eq!(call(rig, "POST /tenants/bob/credentials", PLAIN).0 == 201, is_shared);
-        rig.set_clock(UNIX + 1);
-        ok(rig, "POST /tenants/bob/credentials", PLAIN);
-        let (status, response) = call(rig, &format!("PATCH {loan}"), r#"{"lifetime": 9}"#);
-        assert_eq!(status, if is_shared { 200 } else { 409 });
-        assert_eq!(warning(&response, "plain_names_shared").is_some(), is_shared);
-        let problems = ok(rig, "GET /status/problems", "").to_string();
-        assert_eq!(problems.contains("plain_names_shared"), is_shared);
-    }
+fn second_holder_of_plain_names_is_refused() {
+    let rig = &mut node(0);
+    let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 1}"#);
+    ok(rig, "PUT /tenants/bob", "");
+    assert_eq!(call(rig, "POST /tenants/bob/credentials", PLAIN).0, 409);
+    rig.set_clock(UNIX + 1);
+    ok(rig, "POST /tenants/bob/credentials", PLAIN);
+    assert_eq!(call(rig, &format!("PATCH {loan}"), r#"{"lifetime": 9}"#).0, 409);
+    assert!(!ok(rig, "GET /status/problems", "").to_string().contains("plain_names_shared"));
+}
+
+#[test]
+fn second_holder_of_plain_names_from_a_partition_is_reported() {
+    let [mut one, mut other] = [0, 1].map(node);
+    create(&mut one, PLAIN);
+    ok(&mut other, "PUT /tenants/bob", "");
+    ok(&mut other, "POST /tenants/bob/credentials", PLAIN);
+    exchange(&mut one, &mut other);
+    assert!(ok(&mut one, "GET /status/problems", "").to_string().contains("plain_names_shared"));
 }
 
 #[test]
 fn tenant_extends_only_what_it_could_create() {
-    let rig = &mut node(0, SecurityLevel::One);
+    let rig = &mut node(0);
     let (ordinary, _) = create(rig, MANAGE);
     let (_, loan) = create(rig, r#"{"plain_names": true, "lifetime": 99}"#);
     ok(rig, "POST /revocations?endpoint=acme-db", "");
@@ -171,7 +179,7 @@ fn tenant_extends_only_what_it_could_create() {
 
 #[test]
 fn tenant_does_not_obtain_a_domain_by_moving_it() {
-    let rig = &mut node(0, SecurityLevel::Two);
+    let rig = &mut node(0);
     let (ordinary, _) = create(rig, MANAGE);
     let (holder, _) = create(rig, PLAIN);
     ok(rig, "PUT /domains/operator.test", r#"{"endpoint": "git"}"#);
@@ -183,14 +191,17 @@ fn tenant_does_not_obtain_a_domain_by_moving_it() {
         (&holder, "own.test", "acme", 200),
     ] {
         let body = json!({ "endpoint": endpoint }).to_string();
-        assert_eq!(call_as(rig, token, &format!("PUT /domains/{host}"), &body).0, status);
+        assert_eq!(
+            call_as(rig, token, &format!("PUT /domains/{host}?confirm=true"), &body).0,
+            status
+        );
     }
 }
 
 #[test]
 fn tunnel_limits_cover_only_the_plain_names_that_the_tenant_serves() {
     for limit in ["endpoints", "tunnels"] {
-        let rig = &mut node(0, SecurityLevel::One);
+        let rig = &mut node(0);
         let (token, _) = create(rig, PLAIN);
         let _operators = online(rig, "billing", "signed");
         let name = "x".repeat(120);
@@ -206,7 +217,7 @@ fn tunnel_limits_cover_only_the_plain_names_that_the_tenant_serves() {
 
 #[test]
 fn usage_and_rate_limit_cover_only_the_plain_names_that_the_tenant_serves() {
-    let rig = &mut node(0, SecurityLevel::One);
+    let rig = &mut node(0);
     let (credential, _) = create(rig, PLAIN);
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"requests": 1}}"#);
     for token in [&credential, "signed"] {
@@ -224,7 +235,7 @@ fn usage_and_rate_limit_cover_only_the_plain_names_that_the_tenant_serves() {
 
 #[test]
 fn bandwidth_limit_covers_only_the_plain_names_that_the_tenant_serves() {
-    let rig = &mut node(0, SecurityLevel::One);
+    let rig = &mut node(0);
     let (credential, _) = create(rig, PLAIN);
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"bandwidth": 1000}}"#);
     for (endpoint, token, is_limited) in [("git", &*credential, true), ("shop", "signed", false)] {
@@ -242,7 +253,7 @@ fn bandwidth_limit_covers_only_the_plain_names_that_the_tenant_serves() {
 
 #[test]
 fn object_limits_and_the_audit_log_cover_plain_names() {
-    let rig = &mut node(0, SecurityLevel::One);
+    let rig = &mut node(0);
     let (token, _) = create(rig, PLAIN);
     for number in 0..=100 {
         let status = if number < 100 { 201 } else { 409 };
@@ -269,7 +280,7 @@ fn removal_names_the_access_that_remains() {
         ("DELETE /tenants/acme/credentials/ID", [true, true, true, true]),
         ("DELETE /tenants/acme", [false, true, true, false]),
     ] {
-        let rig = &mut node(0, SecurityLevel::One);
+        let rig = &mut node(0);
         let invite =
             json!({ "scope": "manage", "plain_names": true, "description": "pico invite --admin" });
         let (token, path) = create(rig, &invite.to_string());

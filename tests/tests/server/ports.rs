@@ -175,13 +175,16 @@ fn operators_port_closes_when_a_new_tenant_takes_the_name() {
     let rig = &mut ported(0, 100);
     ok(rig, "POST /ports", r#"{"endpoint": "git"}"#);
     assert_eq!(open(rig), ["100/tcp git"]);
-    assert_eq!(ok(rig, "PUT /tenants/git", "")["warning_codes"][0], "plain_name_taken");
-    for line in ["DELETE /tenants/git", "PUT /tenants/git"] {
+    assert_eq!(
+        ok(rig, "PUT /tenants/git", r#"{"adopt": true}"#)["warning_codes"][0],
+        "plain_name_taken"
+    );
+    for (line, body) in [("DELETE /tenants/git", ""), ("PUT /tenants/git", r#"{"adopt": true}"#)] {
         assert_eq!(
             (open(rig).len(), &ok(rig, "GET /ports/100", "")["status"]),
             (0, &json!("failed"))
         );
-        ok(rig, line, "");
+        ok(rig, line, body);
     }
     assert_eq!(ok(rig, "PATCH /ports/100", r#"{"force": true}"#)["tenant"], "git");
     assert_eq!(open(rig), ["100/tcp git"]);

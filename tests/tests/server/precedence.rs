@@ -3,7 +3,6 @@
 use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig, route_key};
 use pico_core::host::Port;
-use pico_core::node::SecurityLevel;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -28,22 +27,17 @@ fn gets_requests(rig: &mut Rig, agent: &mut Agent) -> bool {
 
 #[test]
 fn an_agent_is_on_standby_only_while_a_better_protected_agent_serves() {
-    for (level, weak, strong, yields) in [
-        (SecurityLevel::One, "yield", "exclusive", true),
-        (SecurityLevel::One, "yield", "password", true),
-        (SecurityLevel::One, "", "exclusive", true),
-        (SecurityLevel::One, "", "password", false),
-        (SecurityLevel::One, "yield", "", false),
-        (SecurityLevel::One, "password", "exclusive", false),
-        (SecurityLevel::Two, "yield", "password", true),
-        (SecurityLevel::Two, "", "exclusive", true),
-        (SecurityLevel::Two, "", "password", true),
-        (SecurityLevel::Two, "", "yield", false),
-        (SecurityLevel::Two, "yield", "", false),
-        (SecurityLevel::Two, "password", "exclusive", false),
+    for (weak, strong, yields) in [
+        ("yield", "exclusive", true),
+        ("yield", "password", true),
+        ("", "exclusive", true),
+        ("", "password", true),
+        ("", "yield", false),
+        ("yield", "", false),
+        ("password", "exclusive", false),
     ] {
-        let case = (level, weak, strong);
-        let mut rig = Rig::with(2, |config| config.security_level = level);
+        let case = (weak, strong);
+        let mut rig = Rig::new(2);
         let mut agents = [weak, strong, weak].map(|protection| online(&mut rig, 1, protection));
         for agent in &mut agents {
             agent.pump(&mut rig);
@@ -77,10 +71,13 @@ fn precedence_applies_across_nodes_to_ids_of_any_length() {
         let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
         let id = "a".repeat(length);
         let target = format!("/pico/v1/listener/{id}");
-        let mut agents = [(0, "yield"), (1, "password")].map(|(node, protection)| {
+        // The open agent starts on standby, so that it is not displaced.
+        let mut agents = [(1, "password"), (0, "yield")].map(|(node, protection)| {
+            cluster.pass(SECOND);
             let header = Some(("X-Pico-Protection", protection));
             Agent::open(&mut cluster.nodes[node], 0, Port::Upstream, &target, header)
         });
+        agents.reverse();
         let key = route_key(&id);
         for is_protected in [true, false] {
             for _ in 0..3 {
@@ -191,20 +188,19 @@ fn filter_displaces_only_an_agent_that_states_no_restrictions() {
 }
 
 #[test]
-fn generated_name_belongs_to_its_first_machine_at_level_two() {
-    for (level, machine, protection, is_shared) in [
-        (SecurityLevel::Two, "1", "yield", false),
-        (SecurityLevel::Two, "1", "exclusive", false),
-        (SecurityLevel::Two, "2", "yield", true),
-        (SecurityLevel::Two, "", "yield", true),
-        (SecurityLevel::One, "1", "yield", true),
+fn generated_name_belongs_to_its_first_machine() {
+    for (machine, protection, is_shared) in [
+        ("1", "yield", false),
+        ("1", "exclusive", false),
+        ("2", "yield", true),
+        ("", "yield", true),
     ] {
-        let mut rig = Rig::with(2, |config| config.security_level = level);
+        let mut rig = Rig::new(2);
         let mut first = reporting(&mut rig, "yield", ("X-Pico-Machine", "2"));
         let mut second = reporting(&mut rig, protection, ("X-Pico-Machine", machine));
         first.pump(&mut rig);
         assert!(gets_requests(&mut rig, &mut first));
-        assert_eq!(gets_requests(&mut rig, &mut second), is_shared, "{level:?} {machine}");
+        assert_eq!(gets_requests(&mut rig, &mut second), is_shared, "{machine}");
         assert_eq!(second.tunnel.take_access().unwrap().name_in_use, !is_shared);
         rig.lose(first.at);
         assert!(gets_requests(&mut rig, &mut second));
@@ -214,7 +210,7 @@ fn generated_name_belongs_to_its_first_machine_at_level_two() {
 #[test]
 fn open_agent_does_not_inherit_a_generated_name_from_a_protected_machine() {
     for (protection, takes_over) in [("exclusive", false), ("yield", true)] {
-        let mut rig = Rig::with(2, |config| config.security_level = SecurityLevel::Two);
+        let mut rig = Rig::new(2);
         let holder = reporting(&mut rig, protection, ("X-Pico-Machine", "1"));
         let headers = [
             ("X-Pico-Access", "1"),
@@ -236,8 +232,7 @@ fn open_agent_does_not_inherit_a_generated_name_from_a_protected_machine() {
 fn nodes_agree_on_the_machine_of_a_generated_name() {
     // Without a head start, the lower machine ID wins.
     for (head_start, holder) in [(2, 0), (0, 1)] {
-        let mut cluster =
-            Cluster::with_clocks(&[0, 0], |config| config.security_level = SecurityLevel::Two);
+        let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
         let first = reporting(&mut cluster.nodes[0], "", ("X-Pico-Machine", "2"));
         cluster.pass(SECOND * head_start);
         let mut agents = [first, reporting(&mut cluster.nodes[1], "", ("X-Pico-Machine", "1"))];

@@ -4,14 +4,13 @@ use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener
 use crate::server::inherit::PASSWORD;
 use pico_core::endpoints::EndpointPattern;
 use pico_core::internal::rules::RuleKeys;
-use pico_core::node::SecurityLevel::Three;
 use serde_json::json;
 
 const ADMIN_RULE: &str = r#"{"users": ["bob:secret"], "protected-paths": "/admin/*"}"#;
 
 #[test]
 fn only_the_listed_paths_need_the_password() {
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.start(listener("acme-a", ""));
     site.ok("PUT /rules/acme-a", ADMIN_RULE);
     for path in ["admin", "admin/users", "ADMIN;a/", "a/../admin", "/admin"] {
@@ -31,7 +30,7 @@ fn only_the_listed_paths_need_the_password() {
 
 #[test]
 fn key_limits_neither_an_inherited_rule_nor_a_denylist_nor_tcp() {
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.start(listener("acme-a", ""));
     site.start(listener("acme-db", "tcp"));
     site.ok("PUT /rules/acme-*", PASSWORD);
@@ -49,7 +48,7 @@ fn key_limits_neither_an_inherited_rule_nor_a_denylist_nor_tcp() {
 
 #[test]
 fn newly_protected_path_ends_only_its_own_calls() {
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.start(listener("acme-a", "public"));
     let waiting = site.open(STRANGER, "GET acme-a/wait", "");
     site.ok("PUT /rules/acme-a", ADMIN_RULE);
@@ -66,7 +65,7 @@ fn agent_limits_its_password_and_its_allowlist() {
         keys.validate(EndpointPattern::parse("a").unwrap(), false, false).unwrap().protected_paths;
     let mut options = listener("acme-a", "password office");
     options.rule.as_mut().unwrap().protected_paths = paths;
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.start(options);
     assert_eq!([site.visit("GET acme-a", ""), site.visit("GET acme-a/Admin/a", BOB)], [200, 403]);
     assert_eq!(
@@ -77,7 +76,7 @@ fn agent_limits_its_password_and_its_allowlist() {
 
 #[test]
 fn key_without_a_protection_of_its_own_is_refused() {
-    let site = &mut Deployment::new(&[Three]);
+    let site = &mut Deployment::new(1);
     site.ok("PUT /rules/acme-*", PASSWORD);
     let (status, error) = site.call("PUT /rules/acme-a", r#"{"protected-paths": "/admin"}"#);
     assert_eq!((status, &error["field"]), (400, &json!("protected-paths")));

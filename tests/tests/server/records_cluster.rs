@@ -10,7 +10,7 @@ use pico_core::gossip;
 use pico_core::host::{Address, Fault, Input, Port};
 use pico_core::internal::records::{Kind, Record};
 use pico_core::internal::server::ToControlPlane;
-use pico_core::node::{Message, NodeConfig, SecurityLevel, StoredState};
+use pico_core::node::{Message, NodeConfig, StoredState};
 use std::time::Duration;
 
 /// Stands for a seed whose name does not resolve.
@@ -48,10 +48,9 @@ fn start_with(
 }
 
 /// Starts a node with whatever is on its disk.
-fn start_at_level_two(cluster: &mut Cluster, node: usize, seeds: &[usize]) {
+fn start_from_disk(cluster: &mut Cluster, node: usize, seeds: &[usize]) {
     let records = cluster.disks.get(&node).cloned().unwrap_or_default();
     start_with(cluster, node, seeds, |config| {
-        config.security_level = SecurityLevel::Two;
         config.storage = Some(StoredState::new(UnixTime::from_unix(0), records, Vec::new()));
     });
 }
@@ -105,19 +104,18 @@ fn a_joining_node_has_all_revocations_when_it_becomes_ready_even_after_the_write
 }
 
 #[test]
-fn a_node_that_cannot_pull_records_becomes_ready_when_the_join_times_out() {
+fn a_node_becomes_ready_only_when_it_can_pull_records() {
     let c = &mut Cluster::default();
     c.blocks_pulls = true;
     start(c, 0, &[]);
     restore(c, [record("deleted", None)]);
     c.pass(SECOND);
     start(c, 1, &[0]);
-    c.pass(SECOND * 9);
+    c.pass(SECOND * 11);
     assert!(!is_ready(c, 1));
-    c.pass(SECOND * 2);
-    assert!(is_ready(c, 1));
     c.blocks_pulls = false;
     c.pass(SECOND * 6);
+    assert!(is_ready(c, 1));
     assert_eq!(c.nodes[1].node.records().iter(Kind::REVOCATION).count(), 1);
 }
 
@@ -176,7 +174,7 @@ fn empty_nodes_found_a_cluster_only_if_all_their_seeds_answer() {
     for (seeds, admitting) in cases {
         let c = &mut Cluster::default();
         for (node, seeds) in seeds.iter().enumerate() {
-            start_at_level_two(c, node, seeds);
+            start_from_disk(c, node, seeds);
         }
         assert_eq!(admitting_nodes(c), admitting, "{seeds:?}");
     }
@@ -186,7 +184,7 @@ fn empty_nodes_found_a_cluster_only_if_all_their_seeds_answer() {
 fn node_of_another_cluster_is_no_answer() {
     let c = &mut Cluster::default();
     start_with(c, 0, &[], |config| config.gossip.as_mut().unwrap().cluster = "other".into());
-    start_at_level_two(c, 1, &[0]);
+    start_from_disk(c, 1, &[0]);
     assert_eq!(admitting_nodes(c), [0]);
 }
 
@@ -194,21 +192,21 @@ fn node_of_another_cluster_is_no_answer() {
 fn empty_node_admits_nobody_until_it_has_copied_the_records_once() {
     let c = &mut Cluster::default();
     c.blocks_pulls = true;
-    start_at_level_two(c, 0, &[1]);
+    start_from_disk(c, 0, &[1]);
     handle(c, request(revocation("own")));
     assert!(admitting_nodes(c).is_empty());
-    start_at_level_two(c, 0, &[1]);
+    start_from_disk(c, 0, &[1]);
     assert!(admitting_nodes(c).is_empty(), "the node's own records are no copy");
 
     c.disks.insert(1, vec![record("former", Some(b""))]);
-    start_at_level_two(c, 1, &[0]);
+    start_from_disk(c, 1, &[0]);
     assert_eq!(admitting_nodes(c), [1]);
     c.blocks_pulls = false;
     assert_eq!(admitting_nodes(c), [0, 1]);
     assert_eq!(c.nodes[0].revocations_when_ready, Some(2));
 
     c.kill(1);
-    start_at_level_two(c, 0, &[1]);
+    start_from_disk(c, 0, &[1]);
     assert_eq!(admitting_nodes(c), [0]);
 }
 

@@ -7,7 +7,6 @@ use crate::server::kit::Rig;
 use crate::server::management_kit::{UNIX, backup, call, exchange, ok, restore};
 use crate::server::ownership::{PASSWORD, admits, node, warning};
 use pico_core::internal::management::{decode_page, recovery_pages};
-use pico_core::node::SecurityLevel;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ fn add_objects(rig: &mut Rig) {
 
 #[test]
 fn deleted_tenant_returns_suspended_on_all_nodes_and_alone() {
-    let [mut one, mut other] = [0, 1].map(|number| node(number, SecurityLevel::Two));
+    let [mut one, mut other] = [0, 1].map(node);
     let rig = &mut one;
     let (token, _) = create(rig, PLAIN);
     add_objects(rig);
@@ -42,10 +41,10 @@ fn deleted_tenant_returns_suspended_on_all_nodes_and_alone() {
     ok(rig, "PUT /tenants/acme2", "");
     ok(rig, "PUT /rules/acme2", PASSWORD);
     let pages = backup(rig);
-    ok(rig, "DELETE /tenants/acme2", "");
+    ok(rig, "DELETE /tenants/acme2?confirm=true", "");
     for _ in 0..2 {
         assert_eq!(call(rig, RECOVER, &pages[0].to_string()).0, 409);
-        ok(rig, "DELETE /tenants/acme", "");
+        ok(rig, "DELETE /tenants/acme?confirm=true", "");
         exchange(rig, &mut other);
         let response = ok(rig, RECOVER, &pages[0].to_string());
         assert!(warning(&response, "access_restored").unwrap().contains("ann"));
@@ -67,7 +66,7 @@ fn deleted_tenant_returns_suspended_on_all_nodes_and_alone() {
 
 #[test]
 fn recovery_revives_no_revoked_credential_and_no_signed_token() {
-    let rig = &mut node(0, SecurityLevel::One);
+    let rig = &mut node(0);
     let (token, _) = create(rig, "");
     let page = save(rig, "acme")[0].to_string();
     ok(rig, "POST /revocations?endpoint=acme-db", "");
@@ -82,11 +81,11 @@ fn recovery_revives_no_revoked_credential_and_no_signed_token() {
 
 #[test]
 fn recovery_takes_nothing_that_was_reassigned() {
-    let rig = &mut node(0, SecurityLevel::Two);
+    let rig = &mut node(0);
     create(rig, PLAIN);
     add_objects(rig);
     let mut page = save(rig, "acme").remove(0);
-    ok(rig, "DELETE /tenants/acme", "");
+    ok(rig, "DELETE /tenants/acme?confirm=true", "");
     ok(rig, "PUT /tenants/bob", "");
     ok(rig, "POST /tenants/bob/credentials", PLAIN);
     ok(rig, "PUT /domains/a.test", r#"{"endpoint": "bob"}"#);
@@ -102,11 +101,11 @@ fn recovery_takes_nothing_that_was_reassigned() {
 
 #[test]
 fn recovery_reopens_the_rules_that_the_deletion_closed() {
-    let rig = &mut node(0, SecurityLevel::Two);
+    let rig = &mut node(0);
     ok(rig, "PUT /rules/git", PASSWORD);
     ok(rig, "PUT /tenants/git", r#"{"adopt": true}"#);
     let page = save(rig, "git")[0].to_string();
-    assert_eq!(call(&mut node(1, SecurityLevel::Two), "POST /tenants/git/restore", &page).0, 409);
+    assert_eq!(call(&mut node(1), "POST /tenants/git/restore", &page).0, 409);
     for _ in 0..2 {
         ok(rig, "DELETE /tenants/git", "");
         assert_eq!(admits(rig, "git"), [false, false]);
@@ -118,14 +117,14 @@ fn recovery_reopens_the_rules_that_the_deletion_closed() {
 
 #[test]
 fn large_tenant_exists_only_after_the_last_page() {
-    let rig = &mut node(0, SecurityLevel::Two);
+    let rig = &mut node(0);
     let paths: Vec<_> = (0..60).map(|number| format!("/{number:0200}")).collect();
     for number in 0..25 {
         ok(rig, &format!("PUT /rules/acme-{number}"), &json!({ "paths": paths }).to_string());
     }
     let pages = save(rig, "acme");
     assert_eq!(pages.len(), 2);
-    ok(rig, "DELETE /tenants/acme", "");
+    ok(rig, "DELETE /tenants/acme?confirm=true", "");
     for (page, status) in pages.iter().zip([404, 200]) {
         ok(rig, RECOVER, &page.to_string());
         assert_eq!(call(rig, "GET /tenants/acme", "").0, status);

@@ -81,6 +81,8 @@ const ROUTES: &[(&str, &str, For)] = &[
     ("POST", "/tenants/{acme}/restore", For::Operators),
 ];
 
+/// The fixed port of `acme-db` already uses one of the names of `acme`.
+const ADOPT: &str = r#"{"adopt": true}"#;
 const API: &str = "/pico/v1/api";
 /// The other tenant, whose name starts with `acme`.
 const RIVAL: &str = "acme2";
@@ -102,7 +104,7 @@ fn node() -> Rig {
 
 /// Creates a tenant if necessary, and returns a new token of it.
 fn credential(rig: &mut Rig, name: &str, scope: &str) -> String {
-    ok(rig, &format!("PUT /tenants/{name}"), "");
+    ok(rig, &format!("PUT /tenants/{name}"), ADOPT);
     let body = json!({ "scope": scope }).to_string();
     let created = ok(rig, &format!("POST /tenants/{name}/credentials"), &body);
     created["token"].as_str().unwrap().into()
@@ -187,14 +189,17 @@ fn every_route_admits_exactly_its_scopes_on_both_ports() {
     let scopes = ["none", "connect", "tenant-read", "manage", "read", "full"];
     for (scope, port) in scopes.into_iter().flat_map(|it| [(it, Port::Admin), (it, Port::Proxy)]) {
         let rig = &mut node();
-        ok(rig, "PUT /tenants/acme", "");
+        ok(rig, "PUT /tenants/acme", ADOPT);
         let _agents = [populate(rig, "acme"), add_rival(rig)];
         let domain = r#"{"endpoint": "acme-api"}"#;
         ok(rig, "PUT /domains/shop.example.org", domain);
         ok(rig, "PUT /rules/acme-api", "{}");
         ok(rig, "PUT /ports/100", domain);
         let spare = ok(rig, "POST /tenants/acme/credentials", "");
-        let page = backup(rig)[0].to_string();
+        let mut page = backup(rig).remove(0);
+        let whole_page = page.to_string();
+        page["adopt"] = true.into();
+        let adopting_page = page.to_string();
         rig.pass(Duration::from_secs(5));
         let token = match scope {
             "none" => String::new(),
@@ -210,7 +215,8 @@ fn every_route_admits_exactly_its_scopes_on_both_ports() {
             let body = match method {
                 "GET" | "DELETE" => "",
                 _ if path.starts_with("/domains") || path.starts_with("/ports") => domain,
-                _ if path.ends_with("/restore") => &page,
+                "POST" if path == "/tenants/acme/restore" => &adopting_page,
+                "POST" if path == "/restore" => &whole_page,
                 _ => "{}",
             };
             let expected = match (who, scope, port) {
@@ -286,7 +292,7 @@ fn new_tenant_sees_nothing_of_a_deleted_tenant_with_its_name() {
     for pause in [0, 5].map(Duration::from_secs) {
         let [unused, used] = [false, true].map(|is_used| {
             let rig = &mut node();
-            ok(rig, "PUT /tenants/acme", "");
+            ok(rig, "PUT /tenants/acme", ADOPT);
             let agents = is_used.then(|| populate(rig, "acme"));
             rig.pass(pause);
             ok(rig, "DELETE /tenants/acme", "");

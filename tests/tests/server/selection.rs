@@ -4,10 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::stream_events::fields;
-use crate::server::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig, public_rule};
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant};
-use pico_core::endpoints::{Authentication, Rule, Rules};
+use pico_core::endpoints::Rules;
 use pico_core::head::RequestHead;
 use pico_core::host::Port;
 use pico_core::http2::client as http2;
@@ -168,12 +168,10 @@ fn a_disabled_endpoint_header_has_no_effect() {
 
 #[test]
 fn the_node_answers_trace_and_options_only_if_the_request_is_allowed() {
-    let rule =
-        |endpoint| Rule::new(EndpointPattern::parse(endpoint).unwrap(), Authentication::Public);
     let rules = vec![
-        rule("open"),
-        Rule { methods: vec![Method::GET], ..rule("get") },
-        Rule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..rule("near") },
+        public_rule("open", |_| {}),
+        public_rule("get", |rule| rule.methods = vec![Method::GET]),
+        public_rule("near", |rule| rule.networks = vec!["10.0.0.0/8".parse().unwrap()]),
     ];
     let endpoints = Arc::new(Rules::new(rules, Hosts::default()));
     let tokens = vec![Port::Proxy];

@@ -3,7 +3,7 @@
 
 use crate::server::kit::Rig;
 use crate::server::revocations::{response, send};
-use pico_core::endpoints::{Rule, Rules};
+use pico_core::endpoints::Rules;
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, ChallengeType, Input, Manager};
 use pico_core::internal::certificates::{

@@ -6,9 +6,11 @@ mod flows;
 mod resumption;
 mod udp;
 
+use crate::server::inherit::set_file;
 use crate::server::kit::stream_events::{GET, body, credit, fields};
 use crate::server::kit::{
-    Agent, At, Cluster, Rig, data, default_config, instance_id, join_running_cluster,
+    Agent, At, Cluster, Rig, data, default_config, instance_id, join_running_cluster, public_rule,
+    publish_tcp,
 };
 use http::{Method, StatusCode};
 use pico_core::Reason;
@@ -24,6 +26,7 @@ use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_sim::table;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,7 +49,10 @@ fn switched() -> StreamEvent {
 }
 
 fn online(change: impl FnOnce(&mut NodeConfig)) -> (Rig, Agent) {
-    let mut rig = Rig::with(1, change);
+    let mut rig = Rig::with(1, |config| {
+        publish_tcp(config);
+        change(config);
+    });
     let agent = Agent::online(&mut rig, 0, "a/tcp");
     (rig, agent)
 }
@@ -163,7 +169,7 @@ fn online_as(name: &str, path: &str) -> (Rig, Agent) {
 fn a_private_endpoint_refuses_other_users_on_every_way_in() {
     for (owner, grant, code) in [
         ("ann", None, "unauthenticated"),
-        ("ann", Some(Grant { endpoints: vec![], ..user("ann", "i", "1") }), "unauthenticated"),
+        ("ann", Some(Grant { endpoints: vec![], ..user("ann", "i", "1") }), "forbidden"),
         ("ann", Some(user("bob", "i", "1")), "forbidden"),
         ("ann", Some(user("ann", "other", "1")), "forbidden"),
         ("ann", Some(user("", "i", "ann")), "forbidden"),
@@ -226,6 +232,7 @@ fn a_client_cannot_name_the_user_of_a_private_endpoint() {
 #[test]
 fn a_public_endpoint_ignores_an_invalid_token() {
     let (mut rig, mut agent) = online_as("ann", "a/tcp");
+    set_file(&mut rig, &[("a", json!({"access": "public"}))]);
     rig.grant = None;
     let client = rig.ask(0, &with_header(CONNECT, "Proxy-Authorization: Bearer t"));
     accept(&mut rig, &mut agent);
@@ -358,7 +365,7 @@ fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connectio
 
 #[test]
 fn a_connection_fails_over_to_another_node_until_it_is_established() {
-    let mut c = Cluster::new(&[1, 1, 1]);
+    let mut c = Cluster::with(&[1, 1, 1], publish_tcp);
     let agents = [1, 2].map(|node| {
         c.route(0, "~tcp~a", node);
         c.online(node, 0, "a/tcp")
@@ -384,10 +391,10 @@ fn http_and_tcp_requests_reach_only_agents_of_their_protocol() {
     assert!(text.starts_with("HTTP/1.1 501") && text.contains("serves TCP"), "{text}");
     let client = rig.ask(0, &GET.replace(": a", ": ~tcp~a"));
     assert!(rig.text(client).contains("invalid_endpoint"));
-    let mut old_node = Agent::link(&mut rig, 0, instance_id(1));
-    let stream = old_node.call(&mut rig, &[("x-pico-endpoint", "~tcp~a")]);
+    let mut link = Agent::link(&mut rig, 0, instance_id(1));
+    let stream = link.call(&mut rig, &[("x-pico-endpoint", "~tcp~a")]);
     let refused = StreamEvent::Reset(Reset { reason: Reason::NotImplemented, started: false });
-    assert!(old_node.heard(&mut rig, stream).contains(&refused));
+    assert!(link.heard(&mut rig, stream).contains(&refused));
 
     let mut http = Agent::online(&mut rig, 0, "a");
     for _ in 0..8 {
@@ -416,6 +423,7 @@ fn connect_targets_select_endpoints_as_specified() {
         let [target, expected] = [0, 1].map(|at| row[at].trim_matches('`'));
         let public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
         let mut rig = Rig::with(1, |config| config.public_url = public_url);
+        set_file(&mut rig, &[("*", json!({"access": "public"}))]);
         let mut agent = Agent::online(&mut rig, 0, &format!("{expected}/tcp"));
         let client = rig.ask(0, &format!("CONNECT {target} HTTP/1.1\r\n\r\n"));
         agent.pump(&mut rig);
@@ -468,15 +476,12 @@ fn token_is_required_for_connect_websocket_and_fixed_port_clients() {
 
 #[test]
 fn endpoint_rule_controls_access_to_a_fixed_port() {
-    let public = Rule {
-        networks: vec!["192.0.2.0/24".parse().unwrap()],
-        ..Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public)
-    };
+    let public = public_rule("a", |rule| rule.networks = vec!["192.0.2.0/24".parse().unwrap()]);
     for (rule, admitted) in [
         (public.clone(), true),
-        (Rule { authentication: Authentication::Token, ..public.clone() }, false),
-        (Rule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..public.clone() }, false),
-        (Rule { methods: vec![Method::CONNECT], ..public }, false),
+        (public_rule("a", |rule| rule.authentication = Authentication::Token), false),
+        (public_rule("a", |rule| rule.networks = vec!["10.0.0.0/8".parse().unwrap()]), false),
+        (public_rule("a", |rule| rule.methods = vec![Method::CONNECT]), false),
     ] {
         let (mut rig, _agent) = protected(Some(rule));
         let client = direct(&mut rig);
@@ -519,7 +524,7 @@ const BY_SERVICE: StreamEvent =
 
 /// Establishes a connection from a client of the node `entry` to an agent of node 1.
 fn across(entry: usize) -> (Cluster, At, StreamId) {
-    let mut c = Cluster::new(&[1, 1]);
+    let mut c = Cluster::with(&[1, 1], publish_tcp);
     c.route(0, "~tcp~a", 1);
     c.online(1, 0, "a/tcp");
     let client = c.ask(entry, 0, CONNECT);

@@ -4,7 +4,7 @@
 
 use crate::server::kit::admin::{get, response, send};
 use crate::server::kit::stream_events::fields;
-use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id, route_key};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id, publish_tcp, route_key};
 use http::StatusCode;
 use pico_core::event::AgentState;
 use pico_core::head::ResponseHead;
@@ -329,19 +329,19 @@ fn slow_upload_or_long_download_does_not_mark_a_service_as_slow() {
 
 #[test]
 fn tcp_service_that_accepts_and_resets_causes_an_error() {
-    let mut site = Site::new(&["db/tcp"]);
-    site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");
+    let mut site = Site::on(Rig::with(2, publish_tcp), &["a/tcp"]);
+    site.rig.receive(site.client, b"CONNECT a:1 HTTP/1.0\r\n\r\n");
     let stream = site.called();
     site.say(stream, head(101, false));
     site.say(stream, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
-    let traffic = site.endpoint("db")["traffic"].take();
+    let traffic = site.endpoint("a")["traffic"].take();
     assert_eq!(pick(&traffic, &["errors", "causes"]), json!([1, {"bad_response": 1}]));
 }
 
 #[test]
 fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
-    let mut site = Site::new(&["db/tcp"]);
-    site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");
+    let mut site = Site::on(Rig::with(2, publish_tcp), &["a/tcp"]);
+    site.rig.receive(site.client, b"CONNECT a:1 HTTP/1.0\r\n\r\n");
     let stream = site.called();
     site.say(stream, head(101, false));
     for _ in 0..3 {
@@ -349,16 +349,16 @@ fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
         site.say(stream, data(b"pong!", false));
         site.pass(10 * SECOND);
     }
-    let found = site.endpoint("db");
+    let found = site.endpoint("a");
     assert_eq!(pick(&found, &["protocol", "state"]), json!(["tcp", "ok"]));
     let last = Value::from(&found["series"].as_array().unwrap()[86..]);
     assert_eq!(column(&last, "bytes_in"), json!([4, 4, 4, 0]));
     assert_eq!(column(&last, "requests"), json!([1, 0, 0, 0]));
     site.say(stream, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
-    let traffic = site.endpoint("db")["traffic"].take();
+    let traffic = site.endpoint("a")["traffic"].take();
     let found = pick(&traffic, &["requests", "errors", "open", "bytes_out", "causes"]);
     assert_eq!(found, json!([1, 0, 0, 15, {}]));
-    assert_eq!(get(&mut site.rig, "/status/traffic/endpoints/db?protocol=http").0, 404);
+    assert_eq!(get(&mut site.rig, "/status/traffic/endpoints/a?protocol=http").0, 404);
 }
 
 #[test]

@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::http2::{frame, request};
-use crate::server::kit::{Rig, default_config};
+use crate::server::kit::{Rig, default_config, public_rule};
 use http::Method;
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
-use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules, Users};
+use pico_core::endpoints::{Authentication, PathPattern, Rules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::rules::NetworkSet;
@@ -84,9 +84,12 @@ impl Guarded {
         config.agents_on_proxy_port = true;
         config.tenant_api = true;
         let all = EndpointPattern::parse("*").unwrap();
-        let mut rule = Rule::new(all.clone(), Authentication::Token);
+        let mut rule = public_rule("a", |_| {});
         match guard {
-            "proxy.auth.keys-file" => config.token_ports.push(Port::Proxy),
+            "proxy.auth.keys-file" => {
+                config.token_ports.push(Port::Proxy);
+                rule.authentication = Authentication::Token;
+            }
             "upstream.auth.keys-file" => config.token_ports.push(Port::Upstream),
             "admin.auth.keys-file" => config.token_ports.push(Port::Admin),
             "admin.allowed-hosts" => config.admin_hosts = Some(Vec::new()),
@@ -109,8 +112,8 @@ impl Guarded {
                 let quota = quota.unwrap_or_else(|| panic!("no test exercises {guard}"));
                 (config.quotas.most, config.quotas.workers) = ([(quota, 1)].into(), 1);
                 config.token_ports = vec![Port::Proxy, Port::Upstream];
-                if matches!(way, "fixed" | "udp" | "passthrough") {
-                    rule.authentication = Authentication::Public;
+                if !matches!(way, "fixed" | "udp" | "passthrough") {
+                    rule.authentication = Authentication::Token;
                 }
                 let (subject, lasts) = (Some(TokenName::new("ann")), Duration::from_hours(1));
                 grant = Some(Grant { endpoints: vec![all], subject, lasts, ..Grant::default() });

@@ -41,7 +41,7 @@ fn leads(rig: &mut Rig, host: &str, endpoint: &str) -> bool {
     ok(rig, &format!("PUT /rules/{endpoint}"), r#"{"networks": ["10.0.0.1"]}"#);
     let at = rig.ask(0, &format!("GET / HTTP/1.1\r\nhost: {host}\r\n\r\n"));
     let is_refused = rig.text(at).starts_with("HTTP/1.1 403");
-    ok(rig, &format!("DELETE /rules/{endpoint}"), "");
+    ok(rig, &format!("DELETE /rules/{endpoint}?confirm=true"), "");
     is_refused
 }
 
@@ -58,7 +58,7 @@ fn missing(domain: &Value) -> Vec<&str> {
 fn wildcard_matches_one_label_and_yields_to_exact_names_and_to_the_server() {
     let rig = &mut node(true);
     ok(rig, "PUT /domains/*.example.org", &to("acme"));
-    ok(rig, "PUT /domains/shop.example.org", &to("bob"));
+    ok(rig, "PUT /domains/shop.example.org?confirm=true", &to("bob"));
     for (host, endpoint, expected) in [
         ("bob.example.org", "acme", true),
         ("A.Example.ORG.:443", "acme", true),
@@ -101,7 +101,7 @@ fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
         config.trusted_proxies = vec!["192.0.2.0/24".parse().unwrap()];
     }));
     ok(rig, PUT, &to("acme"));
-    ok(rig, "PUT /domains/admin.home.example.org", &to("bob"));
+    ok(rig, "PUT /domains/admin.home.example.org?confirm=true", &to("bob"));
     let mut agent = Agent::online(rig, 0, "acme");
     for (target, host, header, expected) in [
         ("/", GIT, SELECT, GIT),

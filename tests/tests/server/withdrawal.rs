@@ -10,7 +10,7 @@ use pico_core::auth::EndpointPattern;
 use pico_core::host::{ConnectionInfo, Input, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::server::ToWorker;
-use pico_core::node::{Message, SecurityLevel};
+use pico_core::node::Message;
 use pico_core::rpc::StreamEvent;
 use pico_laws::laws::passwords::{ANN, answer, basic};
 use serde_json::json;
@@ -61,18 +61,20 @@ fn websocket_stays_open_exactly_if_the_new_rule_admits_it() {
             (json!({"users": [ANN.replace("H6", "h6")]}), false),
             (json!({"users": ["bob:x"], "public-paths": path}), true),
             (json!({"allow": "ann@example.com"}), false),
-            (json!({"deny-networks": "192.0.2.8"}), true),
-            (json!({"deny-networks": "192.0.2.7"}), false),
+            (json!({"access": "public", "deny-networks": "192.0.2.8"}), true),
+            // The entry node does not know whether the agent is public.
+            (json!({"deny-networks": "192.0.2.8"}), false),
+            (json!({"access": "public", "deny-networks": "192.0.2.7"}), false),
             (json!({"networks": "192.0.2.0/24", "methods": "GET", "paths": path}), true),
             (json!({"networks": "10.0.0.0/8"}), false),
-            (json!({"methods": "POST"}), false),
-            (json!({"paths": "/other"}), false),
+            (json!({"access": "public", "methods": "POST"}), false),
+            (json!({"access": "public", "paths": "/other"}), false),
         ] {
             let rig = &mut node(0);
             let mut agent = Agent::online(rig, 0, "a");
             ok(rig, "PUT /rules/a", &json!({"users": [user]}).to_string());
             let client = websocket(rig, &mut agent, &format!("{path}?q"), &basic("ann:password"));
-            ok(rig, "PUT /rules/a", &rule.to_string());
+            ok(rig, "PUT /rules/a?confirm=true", &rule.to_string());
             agent.pump(rig);
             let is_reset =
                 agent.said.iter().any(|(_, event)| matches!(event, StreamEvent::Reset(_)));
@@ -126,8 +128,13 @@ fn http2_connection_loses_only_the_refused_streams() {
 
 #[test]
 fn rule_ends_tcp_connections_and_udp_flows() {
-    for rule in [BAN, r#"{"methods": "CONNECT"}"#, r#"{"users": ["a:b"], "public-paths": "/*"}"#] {
+    for rule in [
+        r#"{"access": "public", "deny-networks": "192.0.2.7"}"#,
+        r#"{"access": "public", "methods": "CONNECT"}"#,
+        r#"{"users": ["a:b"], "public-paths": "/*"}"#,
+    ] {
         let rig = &mut node(0);
+        ok(rig, "PUT /rules/a", r#"{"access": "public"}"#);
         let mut tcp = Agent::online(rig, 0, "a/tcp");
         let mut udp = Agent::online(rig, 0, "a/udp");
         let clients = [
@@ -140,17 +147,16 @@ fn rule_ends_tcp_connections_and_udp_flows() {
         let (flow, _) = udp.called(rig);
         udp.interim(rig, flow, 101, &[("upgrade", "pico-udp")]);
         ok(rig, "PUT /rules/b", rule);
-        ok(rig, "PUT /rules/a", r#"{"deny-networks": "192.0.2.8"}"#);
+        ok(rig, "PUT /rules/a", r#"{"access": "public", "deny-networks": "192.0.2.8"}"#);
         assert_eq!(rig.calls(), 3);
-        ok(rig, "PUT /rules/a", rule);
+        ok(rig, "PUT /rules/a?confirm=true", rule);
         assert!(clients.iter().all(|client| rig.closed.contains(client)), "{rule}");
     }
 }
 
 #[test]
-fn closing_a_tcp_endpoint_at_level_2_spares_its_owner_and_its_ports() {
+fn closing_a_tcp_endpoint_spares_its_owner_and_its_ports() {
     let rig = &mut managed(node(0).reconfigured(|config| {
-        config.security_level = SecurityLevel::Two;
         config.token_ports.push(Port::Upstream);
     }));
     rig.grant.as_mut().unwrap().endpoints.extend(EndpointPattern::parse("a"));

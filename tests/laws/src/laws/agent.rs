@@ -374,7 +374,9 @@ const fn has_passwords(limits: &Limits) -> bool {
 
 fn listener(endpoint: &str, host: &str) -> ListenerOptions {
     let service = Service { host: host.into(), port: 80 };
-    ListenerOptions::new(endpoint.parse().expect("a valid name"), service)
+    let mut listener = ListenerOptions::new(endpoint.parse().expect("a valid name"), service);
+    listener.public = true;
+    listener
 }
 
 /// Returns the inspector's request to replay a call to the endpoint `a`, if its service is `host`.

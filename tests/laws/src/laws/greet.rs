@@ -26,6 +26,8 @@ pub(super) fn upgrade_response(head: &[u8], node: InstanceId) -> Vec<u8> {
         let [name, value] = [name, value].map(String::from_utf8_lossy);
         text.extend([&name, ": ", &value, "\r\n"]);
     }
+    // A node's responses to an agent and to another node each have one of these headers.
+    text.push_str("X-Pico-Security-Level: 3\r\nX-Pico-Checked: 1\r\n");
     let named = format!("{shortcut}X-Pico-Node: {:016x}\r\n\r\n", node.0);
     [text, named].concat().into_bytes()
 }
@@ -44,16 +46,17 @@ pub(super) fn handshake(port: Port, variant: Option<usize>) -> Vec<u8> {
     [&head[..head.len() - 2], field.as_bytes(), b"\r\n\r\n"].concat()
 }
 
-/// The handshake request with which an agent opens a tunnel.
+/// The handshake request with which a public agent opens a tunnel.
 const HANDSHAKE: &[u8] = b"GET /pico/v1/listener/a HTTP/1.1\r\nHost: node\r\n\
     Authorization: Bearer a\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-    Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n";
+    Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
+    X-Pico-Audience: public\r\n\r\n";
 
 /// The handshake request with which another node opens a link.
 const LINK: &[u8] = b"GET /pico/v1/node HTTP/1.1\r\nHost: node\r\n\
     Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
-    X-Pico-Node: 0000000000000002\r\n\r\n";
+    X-Pico-Node: 0000000000000002\r\nX-Pico-Objects: 1\r\nX-Pico-Security-Level: 3\r\n\r\n";
 
 /// Sample HTTP requests from clients and operators.
 pub(super) const REQUESTS: [&[u8]; 5] = [

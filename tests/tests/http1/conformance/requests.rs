@@ -1,6 +1,7 @@
 //! Which requests Pico accepts from clients, and how it forwards them to the service.
 
 use super::way::{OK, TOLD, Told, Way, code, is_whole, lawful, request, status, tell};
+use crate::server::kit::publish_tcp;
 use pico_core::log_event::LogEvent;
 use pico_core::{Limits, Reason};
 use std::collections::BTreeSet;
@@ -24,6 +25,19 @@ fn bare(text: &str) -> String {
 const POST: &str = "POST / HTTP/1.1";
 
 #[test]
+fn connect_to_an_http_endpoint_closes_the_connection_and_never_reaches_the_service() {
+    let text = request("CONNECT a.x:80 HTTP/1.1", "") + "helloGET / HTTP/1.1\r\nHost: a.x\r\n\r\n";
+    let closed = told(&text);
+    let public = lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, publish_tcp));
+    for (told, expected) in [(closed, (407, "unauthenticated")), (public, (501, "not_implemented"))]
+    {
+        assert_eq!(told.service, "");
+        assert_eq!((status(&told.client), code(&told.client)), expected);
+        assert!(told.client.contains("\r\nConnection: close\r\n") && told.over);
+    }
+}
+
+#[test]
 fn malformed_request_closes_the_connection_and_never_reaches_the_service() {
     let chunked = |body: &str| request(POST, "Transfer-Encoding: chunked\r\n") + body;
     let refused = [
@@ -35,7 +49,6 @@ fn malformed_request_closes_the_connection_and_never_reaches_the_service() {
         (request(POST, "Content-Length: 5\r\nTransfer_Encoding: chunked\r\n"), Reason::BadFraming),
         (request(POST, "Transfer-Encoding: gzip, chunked\r\n"), Reason::NotImplemented),
         (request("POST / HTTP/1.0", "Transfer-Encoding: chunked\r\n"), Reason::BadFraming),
-        (request("CONNECT a.x:80 HTTP/1.1", ""), Reason::NotImplemented),
         (request("GET a.x:80 HTTP/1.1", ""), Reason::BadRequest),
         (request("GET * HTTP/1.1", ""), Reason::BadRequest),
         (request("GET /#b HTTP/1.1", ""), Reason::BadRequest),

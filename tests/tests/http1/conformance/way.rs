@@ -44,7 +44,9 @@ impl Way {
     }
 
     fn over(mut cluster: server::Cluster) -> Self {
-        let mut agent = agent::Rig::new(agent::settings(&["a"]));
+        let mut options = agent::settings(&["a"]);
+        options.listeners[0].public = true;
+        let mut agent = agent::Rig::new(options);
         let down = agent.dialed(agent::SERVER);
         agent.connect(down);
         let up = cluster.nodes.last_mut().unwrap().accept(0, Port::Upstream);

@@ -12,6 +12,9 @@ use pico_core::{Limits, Machine as _, Reason, Seed, tunnel, ws};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+/// The header with which an agent declares its endpoint public.
+const PUBLIC: (&str, &str) = ("x-pico-audience", "public");
+
 pub struct Agent {
     pub at: At,
     pub tunnel: tunnel::Machine<u64>,
@@ -41,8 +44,24 @@ impl Agent {
 
     /// Opens a link to the node under test, acting as the node with the ID `instance`.
     pub fn link(rig: &mut Rig, worker: usize, instance: InstanceId) -> Self {
-        let field = ("X-Pico-Node", &*format!("{:016x}", instance.0));
-        Self::open(rig, worker, Port::Gossip, "/pico/v1/node", Some(field))
+        Self::link_with(
+            rig,
+            worker,
+            instance,
+            &[("x-pico-objects", "1"), ("x-pico-security-level", "3")],
+        )
+    }
+
+    /// Like `link`, for a node that announces only the checks in `headers`.
+    pub fn link_with(
+        rig: &mut Rig,
+        worker: usize,
+        instance: InstanceId,
+        headers: &[(&str, &str)],
+    ) -> Self {
+        let node = format!("{:016x}", instance.0);
+        let headers = headers.iter().copied().chain([("X-Pico-Node", &*node)]);
+        Self::open_undeclared(rig, worker, Port::Gossip, "/pico/v1/node", headers)
     }
 
     /// Opens a shortcut tunnel for the endpoint `a`, with `field` as the `X-Pico-Shortcut` header.
@@ -51,8 +70,25 @@ impl Agent {
         Self::open(rig, worker, Port::Upstream, "/pico/v1/listener/a", field)
     }
 
-    /// Opens a tunnel at `target`, with additional headers.
+    /// Opens a tunnel at `target`, with additional headers. An HTTP agent declares itself public,
+    /// unless the headers protect it.
     pub fn open<'a>(
+        rig: &mut Rig,
+        worker: usize,
+        port: Port,
+        target: &str,
+        headers: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Self {
+        let mut headers: Vec<_> = headers.into_iter().collect();
+        let is_raw = ["/tcp", "/tcp/private", "/udp"].iter().any(|suffix| target.ends_with(suffix));
+        if !is_raw && !headers.iter().any(|(name, value)| is_protection(name, value)) {
+            headers.push(PUBLIC);
+        }
+        Self::open_undeclared(rig, worker, port, target, headers)
+    }
+
+    /// Like `open`, but sends only the given headers.
+    pub fn open_undeclared<'a>(
         rig: &mut Rig,
         worker: usize,
         port: Port,
@@ -66,7 +102,7 @@ impl Agent {
     /// Like `online`, for an agent with its own limits.
     pub fn limited(rig: &mut Rig, endpoint: &str, limits: Limits) -> Self {
         let at = rig.accept(0, Port::Upstream);
-        Self::upgrade(rig, at, &format!("/pico/v1/listener/{endpoint}"), None, limits)
+        Self::upgrade(rig, at, &format!("/pico/v1/listener/{endpoint}"), [PUBLIC], limits)
     }
 
     fn upgrade<'a>(
@@ -213,6 +249,13 @@ impl Agent {
         self.said = rest;
         mine.into_iter().map(|(_, event)| event).collect()
     }
+}
+
+/// Returns whether a handshake header states that the agent checks its clients.
+fn is_protection(name: &str, value: &str) -> bool {
+    name.eq_ignore_ascii_case("x-pico-audience")
+        || name.eq_ignore_ascii_case("x-pico-protection")
+            && matches!(value, "password" | "exclusive")
 }
 
 fn list(fields: &[(&str, &str)]) -> Fields {

@@ -17,7 +17,7 @@ pub use uploader::Uploader;
 
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;
-use pico_core::endpoints::PasswordCheck;
+use pico_core::endpoints::{Authentication, EndpointPattern, PasswordCheck, Rule, Rules};
 use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
@@ -29,7 +29,7 @@ use pico_core::log_event::LogEvent;
 use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
 };
-use pico_core::routing::RouteKey;
+use pico_core::routing::{Hosts, RouteKey};
 use pico_core::rpc::StreamEvent;
 use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
 use pico_sim::defaults;
@@ -594,6 +594,18 @@ pub fn join_cluster(config: &mut NodeConfig) {
 pub fn join_running_cluster(config: &mut NodeConfig) {
     join_cluster(config);
     config.may_be_single = false;
+}
+
+/// Adds the rule that admits clients without a token to the TCP endpoint `a`.
+pub fn publish_tcp(config: &mut NodeConfig) {
+    config.rules = Arc::new(Rules::new(vec![public_rule("a", |_| {})], Hosts::default()));
+}
+
+/// Returns a rule without credentials, to which `change` adds restrictions.
+pub fn public_rule(pattern: &str, change: impl FnOnce(&mut Rule)) -> Rule {
+    let mut rule = Rule::new(EndpointPattern::parse(pattern).unwrap(), Authentication::Public);
+    change(&mut rule);
+    rule
 }
 
 /// Gives a node the cluster's key, without which nodes do not share managed objects.

@@ -8,7 +8,7 @@ use crate::server::http2::{frame, headers};
 use crate::server::kit::Agent;
 use crate::server::management_kit::{self, ok};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
-use pico_core::endpoints::{Authentication, EndpointPattern, Rule, Rules, Users};
+use pico_core::endpoints::{Authentication, Rule, Rules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::server::ToControlPlane;
@@ -311,7 +311,8 @@ fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
         (Some(Authentication::Token), true, false),
         (None, true, false),
         (Some(Authentication::Public), true, true),
-        (None, false, true),
+        // The entry node does not know whether the agent is public.
+        (None, false, false),
     ] {
         let case = format!("{access:?} {requires_tokens}");
         let mut world = if requires_tokens { World::with(require_tokens) } else { World::new() };

@@ -1,7 +1,7 @@
 //! How nodes route and observe resumable connections (`spec/resumption.md`).
 
 use super::{CONNECT, WEBSOCKET, refusal, switched, with_header};
-use crate::server::kit::{Agent, At, Cluster, Rig, data, default_config};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, default_config, publish_tcp};
 use pico_core::auth::{Revocation, Revoked, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::StreamId;
@@ -36,7 +36,7 @@ fn granted() -> StreamEvent {
 
 /// Establishes a connection from a client of node 0 to an agent of node 1.
 fn across() -> (Cluster, At, StreamId) {
-    let mut c = Cluster::new(&[1, 1]);
+    let mut c = Cluster::with(&[1, 1], publish_tcp);
     c.agents.push((1, agent(&mut c.nodes[1], KEY)));
     c.route(0, "~tcp~a", 1);
     let client = c.ask(0, 0, &offer());
@@ -52,7 +52,7 @@ fn reset_reason(events: &[StreamEvent]) -> Option<Reason> {
 
 #[test]
 fn an_attempt_reaches_only_the_listener_that_issued_its_ticket() {
-    let mut c = Cluster::new(&[1, 1, 1]);
+    let mut c = Cluster::with(&[1, 1, 1], publish_tcp);
     // The other agents claim the digest in the ticket.
     for (node, key) in [(2, KEY)].into_iter().chain((0..15).map(|n| (n % 3, &TICKET[..32]))) {
         c.agents.push((node, agent(&mut c.nodes[node], key)));
@@ -87,7 +87,7 @@ fn resumption_is_offered_only_over_a_websocket_and_to_a_listener_with_a_key() {
     for (request, key, offered) in
         [(offer(), KEY, true), (offer(), "0", false), (connect, KEY, false)]
     {
-        let mut rig = Rig::new(1);
+        let mut rig = Rig::with(1, publish_tcp);
         let mut agent = agent(&mut rig, key);
         rig.ask(0, &request);
         assert_eq!(agent.called(&mut rig).1.fields.get("x-pico-resume").is_some(), offered);
@@ -147,6 +147,7 @@ fn pings_do_not_postpone_the_idle_timeout() {
         [(&b"\x03\0\0\0\0"[..], Some(Reason::Canceled)), (b"\0\0\0\0\x01x", None)]
     {
         let mut rig = Rig::with(1, |config| {
+            publish_tcp(config);
             config.tcp_idle_timeout = Some(Duration::from_secs(3));
         });
         let mut agent = agent(&mut rig, KEY);
@@ -166,7 +167,7 @@ fn pings_do_not_postpone_the_idle_timeout() {
 #[test]
 fn a_replica_that_ends_resumable_connections_without_data_is_ejected() {
     for end in [b"\x01\0\0\0\0", b"\x02\0\0\0\0"] {
-        let mut c = Cluster::new(&[1]);
+        let mut c = Cluster::with(&[1], publish_tcp);
         c.agents.extend([(); 2].map(|()| (0, agent(&mut c.nodes[0], KEY))));
         let mut failed = 0;
         for _ in 0..40 {
@@ -196,7 +197,7 @@ fn a_draining_node_keeps_a_pinned_connection() {
 
 #[test]
 fn a_refusal_states_whether_an_agent_has_started_since_the_silence_began() {
-    let mut c = Cluster::new(&[1, 1]);
+    let mut c = Cluster::with(&[1, 1], publish_tcp);
     c.route(0, "~tcp~a", 1);
     let request = with_header(&attempt(), "x-pico-silence: 30000");
     for (uptime, expected) in [
@@ -218,7 +219,7 @@ fn a_refusal_states_whether_an_agent_has_started_since_the_silence_began() {
 
 #[test]
 fn a_dead_call_does_not_block_its_own_replacement_at_the_stream_limit() {
-    let mut rig = Rig::new(1);
+    let mut rig = Rig::with(1, publish_tcp);
     let mut agent = agent(&mut rig, KEY);
     let old = rig.ask(0, &offer());
     let (first, _) = agent.called(&mut rig);
@@ -246,10 +247,11 @@ fn a_dead_call_does_not_block_its_own_replacement_at_the_stream_limit() {
 fn a_dead_socket_does_not_block_its_own_replacement() {
     let quotas = Quotas { most: [(Quota::ClientConnections, 1)].into(), workers: 1 };
     let limits = Limits { connections: 2, ..Limits::default() }.into();
-    for (mut rig, expected) in [
+    for (rig, expected) in [
         (Rig::with(1, |config| config.quotas = quotas), "429 quota_exceeded"),
         (Rig::with(1, |config| config.limits = limits), "503 overloaded"),
     ] {
+        let mut rig = rig.reconfigured(publish_tcp);
         let mut agent = agent(&mut rig, KEY);
         for request in [offer(), attempt()] {
             let client = rig.ask(0, &request);
