@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, Cluster, Rig, default_config, join_cluster, join_running_cluster};
+use crate::server::kit::{Agent, Cluster, Rig, default_config, join_cluster};
 use pico_core::host::Port;
 use pico_core::http2::PREFACE;
 use pico_core::log_event::LogEvent;
@@ -147,9 +147,9 @@ fn drain_aborts_and_logs_unfinished_calls_after_the_grace_period() {
     // Use a grace period that is shorter than the response timeout.
     let patience = Limits::default().response_timeout / 2;
     let mut rig = Rig::with(2, |config| {
-        join_running_cluster(config);
         config.grace_period = patience;
-    });
+    })
+    .with_peer();
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(1, GET);
     let (stream, _) = agent.called(&mut rig);

@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::server::kit::{Agent, At, Rig, default_config, gossip_settings, join_running_cluster};
+use crate::server::kit::{Agent, At, Rig, default_config, gossip_settings, join_cluster};
 use bytes::BytesMut;
 use pico_core::gossip::wire::{self, Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State};
@@ -26,7 +26,7 @@ const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 fn limited(limits: Limits) -> impl Fn(&mut NodeConfig) + use<> {
     move |config| {
-        join_running_cluster(config);
+        join_cluster(config);
         config.limits = Arc::new(limits.clone());
     }
 }
@@ -69,7 +69,7 @@ fn begin(rig: &mut Rig) -> At {
 
 #[test]
 fn draining_node_answers_gossip_syncs_but_refuses_new_links() {
-    let mut rig = Rig::with(1, limited(Limits::default()));
+    let mut rig = Rig::member(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.drain();
     let early = rig.ask(0, GET);

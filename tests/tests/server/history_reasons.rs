@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::history_kit::story;
-use crate::server::kit::{Agent, Rig, join_running_cluster};
+use crate::server::kit::{Agent, Rig};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
@@ -14,7 +14,6 @@ use std::time::Duration;
 
 fn rig(tokens: Vec<Port>) -> Rig {
     Rig::with(2, |config| {
-        join_running_cluster(config);
         config.token_ports = tokens;
         config.agents_on_proxy_port = true;
     })
@@ -48,7 +47,7 @@ fn history_records_the_reason_for_each_kind_of_tunnel_close() {
         }),
     ];
     for (reason, close) in cases {
-        let mut rig = rig(Vec::new());
+        let mut rig = rig(Vec::new()).with_peer();
         let mut agent = Agent::online(&mut rig, 1, "a");
         close(&mut rig, &mut agent);
         rig.pass(Duration::from_secs(1));

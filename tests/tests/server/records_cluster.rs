@@ -22,7 +22,7 @@ fn revocation(name: &str) -> Revocation {
 }
 
 fn record(name: &str, value: Option<&[u8]>) -> Record {
-    let key = revocation(name).entry().as_str().as_bytes().into();
+    let key = revocation(name).key().as_bytes().into();
     let expires = UnixTime::from_unix(1_000);
     Record { kind: Kind::REVOCATION, key, version: 1, expires, value: value.map(Into::into) }
 }

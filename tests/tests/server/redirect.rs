@@ -1,7 +1,7 @@
 //! The port that redirects clients to `https://`: the table in `spec/tls.md`, and draining.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::server::kit::{Rig, default_config, join_running_cluster};
+use crate::server::kit::{Rig, default_config};
 use pico_core::host::Port;
 use pico_sim::table;
 
@@ -45,7 +45,7 @@ fn redirect_omits_port_443_and_does_not_wait_for_the_body() {
 
 #[test]
 fn drain_closes_the_redirect_port_but_answers_open_connections() {
-    let mut rig = rig(443).reconfigured(join_running_cluster);
+    let mut rig = rig(443).with_peer();
     let client = rig.accept(0, Port::Redirect);
     rig.drain();
     rig.pass(default_config(0).drain_delay);

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, Rig, join_running_cluster};
+use crate::server::kit::{Agent, Rig};
 use bytes::BytesMut;
 use pico_core::Machine as _;
 use pico_core::host::{Input, Port};
@@ -21,7 +21,7 @@ fn register(fields: &str) -> String {
 
 #[test]
 fn agent_can_register_and_serve_on_the_proxy_port() {
-    let mut rig = Rig::with(2, shared).reconfigured(join_running_cluster);
+    let mut rig = Rig::with(2, shared).with_peer();
     let mut agent = Agent::online_at_proxy(&mut rig, 0, "a");
     for worker in [0, 1] {
         let client = rig.ask(worker, GET);
@@ -76,7 +76,7 @@ fn connection_is_closed_if_eof_arrives_with_the_registration() {
 
 #[test]
 fn registration_on_the_proxy_port_gets_503_during_a_drain() {
-    let mut rig = Rig::with(1, shared).reconfigured(join_running_cluster);
+    let mut rig = Rig::with(1, shared).with_peer();
     let early = rig.accept(0, Port::Proxy);
     rig.drain();
     rig.receive(early, register(TUNNEL).as_bytes());

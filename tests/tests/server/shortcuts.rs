@@ -64,7 +64,8 @@ fn handshake(c: &mut Cluster, node: usize, port: Port, field: &str, behind: &str
     let text = format!(
         "GET /pico/v1/listener/a HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
-         Sec-WebSocket-Protocol: pico.rpc.v1\r\nX-Pico-Shortcut: {field}\r\n\r\n{behind}"
+         Sec-WebSocket-Protocol: pico.rpc.v1\r\nX-Pico-Audience: public\r\n\
+         X-Pico-Shortcut: {field}\r\n\r\n{behind}"
     );
     c.receive((node, at), text.as_bytes());
     at

@@ -9,8 +9,7 @@ mod udp;
 use crate::server::inherit::set_file;
 use crate::server::kit::stream_events::{GET, body, credit, fields};
 use crate::server::kit::{
-    Agent, At, Cluster, Rig, data, default_config, instance_id, join_running_cluster, public_rule,
-    publish_tcp,
+    Agent, At, Cluster, Rig, data, default_config, instance_id, public_rule, publish_tcp,
 };
 use http::{Method, StatusCode};
 use pico_core::Reason;
@@ -503,7 +502,8 @@ fn quotas_apply_before_the_service_is_dialed() {
 
 #[test]
 fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
-    let (mut rig, mut agent) = online(join_running_cluster);
+    let mut rig = Rig::member(1);
+    let mut agent = Agent::online(&mut rig, 0, "a/tcp");
     let client = direct(&mut rig);
     let stream = accept(&mut rig, &mut agent);
     rig.drain();

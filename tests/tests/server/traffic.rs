@@ -394,12 +394,7 @@ fn only_the_entry_node_counts_a_request_whatever_its_route() {
 
 #[test]
 fn old_traffic_statistics_leave_the_query_window_and_then_expire() {
-    // Gossip and the history always have a timer, which would hide that of the statistics.
-    let rig = Rig::with(2, |config| {
-        config.gossip = None;
-        config.history = None;
-    });
-    let mut site = Site::on(rig, &["a"]);
+    let mut site = Site::new(&["a"]);
     site.serve("a", 200, 2);
     site.pass(25 * SECOND);
     let requests = |site: &mut Site, window| {
@@ -412,8 +407,9 @@ fn old_traffic_statistics_leave_the_query_window_and_then_expire() {
     site.pass(700 * SECOND);
     assert_eq!(requests(&mut site, 900), 0);
     // The entry of the client lasts for an hour.
+    assert_ne!(site.get("/status/clients")["clients"], json!([]));
     site.pass(Duration::from_mins(45));
-    assert_eq!(site.rig.node.deadline(), None);
+    assert_eq!(site.get("/status/clients")["clients"], json!([]));
 }
 
 #[test]

@@ -26,7 +26,7 @@ const POST: &str = "POST / HTTP/1.1";
 
 #[test]
 fn connect_to_an_http_endpoint_closes_the_connection_and_never_reaches_the_service() {
-    let text = request("CONNECT a.x:80 HTTP/1.1", "") + "helloGET / HTTP/1.1\r\nHost: a.x\r\n\r\n";
+    let text = request("CONNECT a:80 HTTP/1.1", "") + "helloGET / HTTP/1.1\r\nHost: a.x\r\n\r\n";
     let closed = told(&text);
     let public = lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, publish_tcp));
     for (told, expected) in [(closed, (407, "unauthenticated")), (public, (501, "not_implemented"))]

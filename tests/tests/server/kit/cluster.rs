@@ -1,9 +1,10 @@
 //! A network of nodes, which carries their gossip, their requests to each other and their links.
 
-use super::{Agent, At, Rig, START, TICKS_MAX, address, admin, instance_id, node_at, route_key};
+use super::{
+    Agent, At, Rig, START, TICKS_MAX, address, admin, instance_id, introduction, node_at, route_key,
+};
 use bytes::BytesMut;
 use pico_core::auth::Grant;
-use pico_core::gossip::wire;
 use pico_core::head::RequestHead;
 use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{InstanceId, StreamId, WorkerId};
@@ -117,10 +118,7 @@ impl Cluster {
     /// Gives each of two nodes the other's member record.
     pub fn introduce(&mut self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
-            let member = self.nodes[from].node.gossip().unwrap().me().clone();
-            let mut hello = BytesMut::new();
-            wire::Envelope { cluster: "pico", from: member.boot }.put(&mut hello);
-            wire::Message::Member(member).put(&mut hello);
+            let hello = introduction(self.nodes[from].node.gossip().unwrap().me());
             self.nodes[to].datagram(address(from), hello);
         }
     }

@@ -18,7 +18,7 @@ pub use uploader::Uploader;
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;
 use pico_core::endpoints::{Authentication, EndpointPattern, PasswordCheck, Rule, Rules};
-use pico_core::gossip::{self, NodeId};
+use pico_core::gossip::{self, NodeId, wire};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::management::{CredentialCheck, is_credential};
@@ -43,6 +43,12 @@ pub const START: Instant = Instant::from_nanos(1);
 
 /// The number of ticks after which `pass` assumes that a deadline does not advance.
 const TICKS_MAX: usize = 1_000_000;
+
+/// The number of the node that [`Rig::with_peer`] adds.
+const PEER: usize = 9;
+
+/// The attempts per tunnel after which a draining node assumes that an agent cannot move.
+const REDIALS: usize = 3;
 
 /// A connection, identified by its worker's index and its ID. The index after the last worker
 /// stands for the control plane.
@@ -98,6 +104,8 @@ pub struct Rig {
     pub public_ports: BTreeMap<(u16, &'static str), String>,
     /// The port numbers that another program uses.
     pub busy_ports: BTreeSet<u16>,
+    /// Another node, which only answers gossip datagrams.
+    peer: Option<gossip::Machine>,
     config: NodeConfig,
     messages: VecDeque<(Address, Message)>,
     /// Whether each worker has finished shutting down. The last entry is for the control plane.
@@ -110,9 +118,9 @@ impl Rig {
         Self::with(workers, |_| {})
     }
 
-    /// Creates a node that shuts down as if another node of its cluster kept running.
+    /// Creates a node whose cluster has another node, so that it does not shut down as the last one.
     pub fn member(workers: u16) -> Self {
-        Self::with(workers, join_running_cluster)
+        Self::new(workers).with_peer()
     }
 
     /// Creates the node `n0`, whose default configuration `change` modifies.
@@ -176,6 +184,7 @@ impl Rig {
             sent_to_driver: Vec::new(),
             public_ports: BTreeMap::new(),
             busy_ports: BTreeSet::new(),
+            peer: None,
             config,
         };
         rig.settle();
@@ -186,6 +195,15 @@ impl Rig {
     pub fn reconfigured(mut self, change: impl FnOnce(&mut NodeConfig)) -> Self {
         change(&mut self.config);
         Self::of(self.config)
+    }
+
+    /// Adds a live node without endpoints to the cluster.
+    pub fn with_peer(mut self) -> Self {
+        let peer = gossip::Machine::new(self.now, gossip_settings(PEER), &Seed::from_u64(7));
+        let hello = introduction(peer.me());
+        self.peer = Some(peer);
+        self.datagram(address(PEER), hello);
+        self
     }
 
     /// Gives the node empty storage, whose writes the test must answer.
@@ -252,9 +270,16 @@ impl Rig {
         self.lose(lost);
     }
 
-    /// Starts a graceful shutdown.
+    /// Starts a graceful shutdown. The agents of a node with a [peer](Self::with_peer) keep
+    /// returning to it, so that the node stops waiting for them before its drain delay ends.
     pub fn drain(&mut self) {
         self.messages.push_back((Address::Node, Message::drain()));
+        for (key, tunnels) in self.node.routes().entries().filter(|_| self.peer.is_some()) {
+            for _ in 0..REDIALS * tunnels.len() {
+                let message = Message::ControlPlane(ToControlPlane::AgentReturned(key.clone()));
+                self.messages.push_back((Address::Node, message));
+            }
+        }
         self.settle();
     }
 
@@ -527,6 +552,9 @@ impl Rig {
             }
             Action::Note(event) => self.log_events.push(event),
             Action::Done => self.done[who] = true,
+            Action::Dial { conn, to, .. } if self.peer.is_some() && to == address(PEER) => {
+                self.handle(who, Input::Unreachable { conn, fault: Fault::Refused });
+            }
             Action::Dial { conn, to, .. } => self.dials.push(((who, conn), to)),
             Action::Resolve { ask, host, port, .. } => match host.parse() {
                 Ok(ip) => {
@@ -535,7 +563,20 @@ impl Rig {
                 }
                 Err(_) => self.lookups.push((ask, host)),
             },
-            Action::Datagram { to, bytes } => self.datagrams.push((to, bytes)),
+            Action::Datagram { to, bytes } => self.send_datagram(to, bytes),
+        }
+    }
+
+    /// Delivers a datagram for the peer, and the peer's replies. Keeps any other for the test.
+    fn send_datagram(&mut self, to: SocketAddr, bytes: Bytes) {
+        let Some(peer) = self.peer.as_mut().filter(|peer| peer.me().addr == to) else {
+            return self.datagrams.push((to, bytes));
+        };
+        peer.handle(self.now, gossip::Input::Datagram { from: address(0), bytes: bytes.into() });
+        while let Some(action) = peer.poll() {
+            if let gossip::Action::Datagram { bytes, .. } = action {
+                self.node.handle(self.now, Input::Datagram { from: to, bytes: bytes.into() });
+            }
         }
     }
 
@@ -590,12 +631,6 @@ pub fn join_cluster(config: &mut NodeConfig) {
     config.seeds = vec![seed(0)];
 }
 
-/// Like [`join_cluster`], but the node never shuts down as the last one, although it has no peer.
-pub fn join_running_cluster(config: &mut NodeConfig) {
-    join_cluster(config);
-    config.may_be_single = false;
-}
-
 /// Adds the rule that admits clients without a token to the TCP endpoint `a`.
 pub fn publish_tcp(config: &mut NodeConfig) {
     config.rules = Arc::new(Rules::new(vec![public_rule("a", |_| {})], Hosts::default()));
@@ -616,6 +651,14 @@ pub fn add_cluster_key(config: &mut NodeConfig) {
 /// Returns the routing key of an HTTP endpoint, or of an encoded name such as `~tcp~a`.
 pub fn route_key(name: &str) -> RouteKey {
     RouteKey::decode(name.parse().unwrap())
+}
+
+/// Returns the datagram with which a node announces itself.
+fn introduction(member: &gossip::Member) -> BytesMut {
+    let mut hello = BytesMut::new();
+    wire::Envelope { cluster: "pico", from: member.boot }.put(&mut hello);
+    wire::Message::Member(member.clone()).put(&mut hello);
+    hello
 }
 
 /// Returns the number of the node whose gossip port has this address.
