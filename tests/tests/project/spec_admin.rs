@@ -327,12 +327,25 @@ fn management_requests_and_responses_match_the_openapi_schemas() {
         }
         let target = path.replace("{tenant}", "acme").replace("{endpoint}", "acme");
         let target = target.replace("{host}", "a.test").replace("{id}", &id).replace("{port}", "9");
-        let (at, method) = (rig.accept(0, Port::Admin), method.to_uppercase());
-        let headers = format!("authorization: Bearer t\r\ncontent-length: {}", body.len());
-        let request =
-            format!("{method} {target} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n{body}");
-        rig.receive(at, request.as_bytes());
-        let text = rig.text(at);
+        let mut send = |query: &str| {
+            let at = rig.accept(0, Port::Admin);
+            let line = format!("{} {target}{query} HTTP/1.1", method.to_uppercase());
+            let headers = format!("authorization: Bearer t\r\ncontent-length: {}", body.len());
+            rig.receive(
+                at,
+                format!("{line}\r\nhost: localhost\r\n{headers}\r\n\r\n{body}").as_bytes(),
+            );
+            rig.text(at)
+        };
+        let mut text = send("");
+        if text.contains("confirmation_required") {
+            assert_eq!(operation["responses"]["409"]["$ref"], "#/components/responses/Conflict");
+            check(
+                &described["components"]["responses"]["Conflict"],
+                text.split_once("\r\n\r\n").unwrap().1,
+            );
+            text = send("?confirm=true");
+        }
         let (head, json) = text.split_once("\r\n\r\n").unwrap();
         if operation["responses"]["200"]["content"]["text/csv"].is_object() {
             assert!(head.contains("text/csv") && json.starts_with("tenant,"), "{text}");
