@@ -4,7 +4,7 @@ use crate::case::{Case, Member, Role, TcpWay};
 use crate::draw::Draw as _;
 use core::net::IpAddr;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{self, EndpointRule, PasswordCheck, PathPattern, Rules, Users};
+use pico_core::endpoints::{self, Authentication, PasswordCheck, PathPattern, Rules, Users};
 use pico_core::internal::passwords::add_user;
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Seed};
@@ -147,27 +147,27 @@ impl Rule {
         matches!(self.access, Access::Basic(_)) && visit.visitor.login != Some(PLAIN_USER)
     }
 
-    fn compile(&self, endpoint: &str) -> EndpointRule {
-        let access = match self.access {
-            Access::Token => endpoints::Access::Token,
-            Access::Public => endpoints::Access::Public,
+    fn compile(&self, endpoint: &str) -> endpoints::Rule {
+        let authentication = match self.access {
+            Access::Token => Authentication::Token,
+            Access::Public => Authentication::Public,
             Access::Basic(password) => {
                 let mut users = Users::default();
                 for line in [PLAIN_USER, &format!("ann:{}", hash(password))] {
                     add_user(&mut users, line).expect("the line is valid");
                 }
-                endpoints::Access::Basic(users)
+                Authentication::Basic(users)
             }
         };
         let methods = METHODS.iter().filter(|_| self.limits_methods);
         let paths = ["/r/1*", "/r/2*"].into_iter().filter(|_| self.limits_paths);
-        EndpointRule {
-            endpoint: EndpointPattern::parse(endpoint).expect("the generated name is valid"),
-            access,
-            methods: methods.filter_map(|method| method.parse().ok()).collect(),
-            paths: paths.filter_map(PathPattern::parse).collect(),
-            networks: self.network.into_iter().map(Into::into).collect(),
-        }
+        let pattern = EndpointPattern::parse(endpoint).expect("the generated name is valid");
+        let mut rule = endpoints::Rule::new(pattern, authentication);
+        rule.methods = methods.filter_map(|method| method.parse().ok()).collect();
+        rule.paths = paths.filter_map(PathPattern::parse).collect();
+        rule.networks = self.network.into_iter().map(Into::into).collect();
+        rule.passthrough = self.passthrough;
+        rule
     }
 }
 
@@ -203,9 +203,7 @@ pub fn compile(case: &Case, version: u64) -> Rules {
             let id = name.parse().expect("the generated name is valid");
             hosts.add(&host_name(&name, true), &id).expect("each endpoint has its own domain");
         }
-        let mut compiled = pico_core::endpoints::Rule::from(rule.compile(&name));
-        compiled.passthrough = rule.passthrough;
-        rules.push(compiled);
+        rules.push(rule.compile(&name));
     }
     rules.extend(crate::login::rules().filter(|_| case.shape.has_login()));
     Rules::new(rules, hosts)

@@ -8,9 +8,9 @@ use core::fmt::Debug;
 use core::hash::Hasher;
 use core::net::{IpAddr, SocketAddr};
 use pico_core::host::{Action, Input};
+use pico_core::internal::server::ToWorker;
 use pico_core::node::Message;
 use pico_core::rpc::StreamEvent;
-use pico_core::server::Letter;
 
 /// Adapts the trace hash to [`core::hash::Hash`]. Every integer is hashed as 64 bits, so the result
 /// does not depend on the width of `usize`.
@@ -129,32 +129,39 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
     }
 }
 
-/// Hashes a node's message in its released form, so that restructuring internal types does not
-/// change traces. Other messages count only by their time, their recipient and their effects.
-#[expect(clippy::wildcard_enum_match_arm, reason = "`Debug` covers all other messages")]
-fn message<L: Debug + 'static>(hash: &mut Hash, mail: &L) {
-    let message = (mail as &dyn Any).downcast_ref::<Message>();
-    let released = message.cloned().and_then(Letter::from_message);
-    let Some(mail) = released else { return };
-    match &mail {
-        Letter::Ask { to, call, word: StreamEvent::Data { bytes, end } } => {
-            add(hash, 41, (to, call.worker, call.conn, call.serial, end));
-            hash.bytes(bytes);
+/// Hashes the events of calls between workers, and the size of new routing tables. Other messages
+/// count only by their time, their recipient and their effects, so that restructuring them does not
+/// change traces.
+#[expect(clippy::wildcard_enum_match_arm, reason = "only a few messages are hashed")]
+fn message<L: 'static>(hash: &mut Hash, message: &L) {
+    let Some(Message::Worker(message)) = (message as &dyn Any).downcast_ref() else { return };
+    match message {
+        ToWorker::CallerEvent { to, call, event } => {
+            sometimes!(AcrossWorkers if matches!(event, StreamEvent::Request { .. }));
+            add(hash, 41, (to, call.worker, call.conn, call.serial));
+            stream_event(hash, event);
         }
-        Letter::Answer { call, word: StreamEvent::Data { bytes, end } } => {
-            add(hash, 42, (call.worker, call.conn, call.serial, end));
-            hash.bytes(bytes);
+        ToWorker::CalleeEvent { call, event } => {
+            sometimes!(NotStarted if matches!(event, StreamEvent::Reset(reset) if !reset.started));
+            add(hash, 42, (call.worker, call.conn, call.serial));
+            stream_event(hash, event);
         }
-        Letter::Routes(routes) => add(hash, 43, routes.len()),
-        Letter::Answer { word: StreamEvent::Reset(reset), .. } => {
-            sometimes!(NotStarted if !reset.started);
-            hash.shown(&mail);
-        }
-        Letter::Ask { word: StreamEvent::Request { .. }, .. } | Letter::Relay { .. } => {
+        ToWorker::Routes(routes) => add(hash, 43, routes.len()),
+        ToWorker::RelayedRequest { to, call, event } => {
             sometimes!(AcrossWorkers);
-            hash.shown(&mail);
+            add(hash, 44, (to, call.worker, call.conn, call.serial));
+            stream_event(hash, event);
         }
-        _ => hash.shown(&mail),
+        _ => {}
+    }
+}
+
+fn stream_event(hash: &mut Hash, event: &StreamEvent) {
+    if let StreamEvent::Data { bytes, end } = event {
+        add(hash, 45, end);
+        hash.bytes(bytes);
+    } else {
+        hash.shown(event);
     }
 }
 

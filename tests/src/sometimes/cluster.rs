@@ -7,11 +7,10 @@ use crate::kernel::MachineId;
 use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::event::Event;
+use pico_core::event::{Event, ShortcutKind};
 use pico_core::gossip::State;
 use pico_core::id::InstanceId;
 use pico_core::log_event::{Departure, LogEvent};
-use pico_core::server::status::ShortcutKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the cluster-related coverage points that `run` reached.
