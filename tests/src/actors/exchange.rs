@@ -4,7 +4,7 @@ use super::body::{BodyWriter, Step};
 use super::heads::{PROTOCOL, TRAILER, leaked};
 use super::pace::Flow;
 use super::plan::{AfterResponse, Body, Plan};
-use super::record::{Outcome, Record, ServiceId, list};
+use super::record::{Outcome, Record, ServiceId};
 use super::wire::{Event, Head, Reader};
 use crate::case::Kind;
 use crate::run::Credentials;
@@ -329,7 +329,6 @@ impl Exchange {
         outcome: Outcome,
         world: impl Fn(Instant) -> Instant,
     ) -> Record {
-        let via = self.head.as_ref().map_or_else(Vec::new, |head| list(&head.fields, "via"));
         Record {
             id: self.plan.id,
             conn: place.conn,
@@ -349,7 +348,6 @@ impl Exchange {
             paused: self.paused,
             interim: self.interim,
             status: self.head.map(|head| head.status),
-            via,
             leaked: self.leaked,
             outcome,
         }

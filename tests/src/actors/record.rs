@@ -99,8 +99,6 @@ pub struct Record {
     pub interim: usize,
     /// The status code of the final response.
     pub status: Option<u16>,
-    /// The entries of the `Via` header in the final response.
-    pub via: Vec<String>,
     /// Hop-by-hop or Pico-internal headers that wrongly reached the client.
     pub leaked: Vec<String>,
     /// How the request ended.
@@ -181,8 +179,6 @@ pub struct Arrival {
     /// Longest wait for the next body byte after the request head, excluding the client's planned
     /// pauses.
     pub gap: Duration,
-    /// The entries of the request's `Via` header.
-    pub via: Vec<String>,
     /// The value of the `X-Forwarded-For` header.
     pub forwarded_for: Option<String>,
     /// The value of the `X-Request-Id` header.

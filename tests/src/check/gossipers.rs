@@ -32,8 +32,7 @@ pub(super) fn check_each<'a>(
         .try_for_each(|one| check(one).map_err(|why| Violation::new(run, why).by(one.machine)))
 }
 
-/// Returns all past and present node processes of the cluster, in start order. A standalone node
-/// does not gossip and is not included.
+/// Returns all past and present node processes of the cluster, in start order.
 pub(super) fn all(run: &Run) -> Vec<Gossiper<'_>> {
     let instances = run.instances.of(Role::Node).filter(|instance| !instance.foreign);
     instances.filter_map(|instance| gossiper(run, instance)).collect()

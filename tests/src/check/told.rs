@@ -116,10 +116,8 @@ fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
     let gone = query.about.is_some_and(|at| {
         !run.instances.current(Member { role: Role::Node, at }).is_some_and(there)
     });
-    // A query that names a node can fail on a standalone node, which has no membership list, not
-    // even for its own name. The same applies to a node that cannot reach any join address.
-    let lonely = run.case.shape.nodes == 1 || !run.can_be_joined();
-    let alone = query.about.is_some() && lonely;
+    // A node that cannot reach any join address may not know the named node.
+    let alone = query.about.is_some() && !run.can_be_joined();
     let endpoint = status == 404 && query.path.contains("/endpoints/");
     let history = status == 501 && !run.case.shape.history;
     nobody || gone || alone || endpoint || history

@@ -418,7 +418,7 @@ impl Run {
             .and_then(|instance| self.node(instance))
     }
 
-    /// Returns the gossip state machine of a node process, or `None` for a standalone node.
+    /// Returns the gossip state machine if this process is a node.
     pub fn gossip(&self, instance: &Instance) -> Option<&gossip::Machine> {
         let machine = instance.machines.first().filter(|_| instance.member.role == Role::Node)?;
         if self.case.shape.gossip_only {

@@ -4,8 +4,8 @@ use super::Run;
 use super::boot::{PORTS, VALID};
 use crate::case::{Fault, Join, Member, Role};
 use crate::gossip::{GENERATION, Order, Peer};
-use crate::init;
 use crate::kernel::{Location, MachineId, ProcessId};
+use crate::{defaults, init};
 use core::net::SocketAddr;
 use pico_core::Seed;
 use pico_core::gossip::{self, METADATA_PROGRAM, NodeId};
@@ -56,12 +56,10 @@ impl Run {
             let address = SocketAddr::new(member.ip(), number);
             self.world.listen(address, port, machines[1..].to_vec());
         }
-        if config.gossip.is_some() {
-            self.world.listen(gossip_addr(member), Port::Gossip, machines[1..].to_vec());
-            self.world.bind(gossip_addr(member), machines[0]);
-            for machine in &machines {
-                self.world.set_cluster_keys(*machine, &self.keys(foreign), cluster(foreign));
-            }
+        self.world.listen(gossip_addr(member), Port::Gossip, machines[1..].to_vec());
+        self.world.bind(gossip_addr(member), machines[0]);
+        for machine in &machines {
+            self.world.set_cluster_keys(*machine, &self.keys(foreign), cluster(foreign));
         }
         if !foreign {
             self.start_access((member, process), name, &config, &machines);
@@ -87,36 +85,33 @@ impl Run {
         let keys = self.case.config.as_ref();
         let keys = keys.map(|keys| if has_restarted { keys.rolled_out() } else { keys.clone() });
         let configured = keys.as_ref().map(|keys| keys.load_server().expect(VALID));
+        let mut gossip = self.gossip_settings(member, name, foreign);
         let mut config = match &configured {
-            Some(server) => server.config.clone(),
+            Some(server) => {
+                gossip.pace.catch_up = server.join_timeout;
+                server.config.clone()
+            }
             None if shape.init => init::server().config.clone(),
-            None => NodeConfig::minimal(),
+            None => defaults::node_config(gossip.clone()),
         };
         config.node_id = self.node_name(name);
-        config.instance_id = self.instance_id(member);
-        if config.instance_id != InstanceId(0) {
-            let gossip = self.gossip_settings(member, name, foreign);
-            config.gossip = Some(gossip);
-            config.seeds = self.join(member);
-        }
+        config.instance_id = gossip.boot;
+        config.gossip = Some(gossip);
+        config.seeds = self.join(member);
         config.workers = shape.workers;
         config.limits = self.limits();
         config.memory = self.new_memory_budget();
         config.shortcut_requests = shape.shortcut_requests;
         config.drain_delay = shape.drain_delay.0;
         config.grace_period = shape.grace_period.0;
-        config.may_be_single = true;
         config.is_drain_delay_set = shape.is_drain_delay_set();
-        config.startup_hold = STARTUP_HOLD;
-        if shape.init {
-            config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
-        }
+        config.startup_hold = defaults::STARTUP_HOLD;
+        config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
         if !shape.is_level_two() {
             config.security_level = SecurityLevel::One;
         } else if shape.is_level_three() {
             config.security_level = SecurityLevel::Three;
         }
-        config.management = true;
         config.endpoint_metrics = usize::MAX;
         pico_io::admin::enable_admin_pages(&mut config);
         if shape.public_ports {
@@ -126,9 +121,7 @@ impl Run {
             config.https_port = Some(PORTS[0].1);
             config.acme = !foreign;
         }
-        if shape.history {
-            config.history = Some(super::history::options());
-        }
+        config.history = shape.history.then(super::history::options);
         self.configure_access(member, &mut config);
         if let Some((keys, server)) = keys.zip(configured) {
             // These values differ from the simulator's own.
@@ -144,9 +137,6 @@ impl Run {
                 || shape.drain_delay.0 != server.config.drain_delay;
             if keys.server.contains_key("memory-limit") {
                 config.memory = server.config.memory;
-            }
-            if let Some(gossip) = &mut config.gossip {
-                gossip.pace.catch_up = server.join_timeout;
             }
         }
         config
@@ -177,13 +167,8 @@ impl Run {
         pad(name, self.case.shape.name_bytes)
     }
 
-    /// Returns the instance ID for a node that starts now, or zero for a standalone node. A single
-    /// node that keeps records is a cluster of one, as in production.
+    /// Returns the instance ID for a node that starts now.
     fn instance_id(&self, member: Member) -> InstanceId {
-        let shape = &self.case.shape;
-        if shape.nodes == 1 && !(shape.gossip_only || shape.history || shape.disk) {
-            return InstanceId(0);
-        }
         let starts = self.instances.start_count(member) as u64;
         let seed = Seed::from_u64(self.case.seed).fork_at(&member.name(), starts);
         InstanceId(seed.fork("boot").into_rng().next_u64().max(1))
@@ -289,7 +274,5 @@ const fn cluster(foreign: bool) -> &'static str {
 
 /// The name of the simulated cluster.
 pub(super) const CLUSTER: &str = "sim";
-/// How long a single server without a stored history holds requests, as in `pico server`.
-const STARTUP_HOLD: core::time::Duration = core::time::Duration::from_secs(2);
 /// The gossip port of every node.
 const GOSSIP: u16 = 8004;

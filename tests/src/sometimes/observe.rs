@@ -48,7 +48,11 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
             let came = arrivals.get(&record.id).map(Vec::as_slice).unwrap_or_default();
             let plan = run.work.plan(record.id);
             let tunnels = &tunnels;
-            let mut see = RequestObserver { run, record, plan: &plan, tunnels, came, reached };
+            let (_, far_end) = run.follow((*machine, record.conn));
+            let entry = far_end.and_then(|(worker, _)| run.instances.owner_of(worker));
+            let entry = entry.filter(|process| process.member.role == Role::Node);
+            let mut see =
+                RequestObserver { run, record, entry, plan: &plan, tunnels, came, reached };
             see.answers();
             see.failures();
             see.times();
@@ -119,6 +123,8 @@ fn operators(run: &Run, reached: &mut Reached) {
 struct RequestObserver<'a> {
     run: &'a Run,
     record: &'a Record,
+    /// The node that the client has reached, also through a load balancer.
+    entry: Option<&'a Instance>,
     plan: &'a Plan,
     tunnels: &'a Tunnels,
     came: &'a [(usize, &'a Arrival)],
@@ -245,13 +251,12 @@ impl RequestObserver<'_> {
     /// Returns the node that the client connected to and the node that held the tunnel, if they
     /// differ.
     fn hop(&self, service: usize, arrival: &Arrival) -> Option<[String; 2]> {
-        let words = arrival.via.iter().flat_map(|via| via.split([' ', ',']));
-        let first = words.into_iter().find(|word| word.starts_with("node-"))?;
+        let first = &self.entry?.name;
         let service = self.run.instances.owner_of(MachineId(service))?.member.at;
         let tunnels = self.tunnels.get(&service)?;
         let before = tunnels.iter().rev().find(|(at, _)| *at <= arrival.began);
         let (_, second) = before?;
-        (first != second).then(|| [first.to_owned(), second.clone()])
+        (first != second).then(|| [first.clone(), second.clone()])
     }
 }
 

@@ -107,7 +107,6 @@ impl Service {
             received: 0,
             sent: 0,
             gap: Duration::ZERO,
-            via: list(&head.fields, "via"),
             forwarded_for: head.field("x-forwarded-for").map(str::to_owned),
             request_id: head.field("x-request-id").map(str::to_owned),
             wrong: head_mismatch(&plan, head).or_else(|| {
