@@ -139,8 +139,8 @@ pub struct Shape {
     pub name_bytes: usize,
     /// How long a node keeps its record of another node that was declared dead.
     pub remembered: Span,
-    /// Simulates mixed versions: every second node gossips metadata that the other nodes do not
-    /// recognize.
+    /// Simulates mixed versions: every second node announces a future version, and metadata that
+    /// the other nodes do not recognize.
     pub mixed: bool,
     /// Whether drivers read and write in the order of the production driver, instead of in a random
     /// order.

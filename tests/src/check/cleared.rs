@@ -72,7 +72,6 @@ fn still_holds(run: &Run, entry: &Entry<'_>) -> bool {
         "offline" if entry.resource == "endpoint" && !shape.init => connected_agents(run)
             .iter()
             .all(|(agent, _)| run.endpoint_of(agent.member) != entry.name),
-        "protection_not_enforced" | "objects_not_enforced" => shape.mixed,
         // Agents beyond a limit on tunnels keep trying.
         "limit_reached" => {
             shape.tenants || shape.init || shape.quotas.keys().any(|key| key.ends_with("tunnels"))

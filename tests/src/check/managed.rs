@@ -139,7 +139,7 @@ fn check_tokens(run: &Run) -> Result<(), String> {
 }
 
 /// Checks that the responses to simultaneous changes of a tenant form a sequential history. Only a
-/// warning excuses a lost change, and only for an older node, a fault or a bad link.
+/// warning excuses a lost change, and only for a fault or a bad link.
 fn check_races(run: &Run) -> Result<(), String> {
     let mut races = BTreeMap::<_, Vec<_>>::new();
     for query in run.vendor_queries().iter().filter(|it| it.is_race()) {
@@ -151,7 +151,6 @@ fn check_races(run: &Run) -> Result<(), String> {
         let is_calm = (run.is_fault_free() || is_healed) && link.is_fast();
         let is_certain = |it: &&Query| {
             matches!(it.answer, Answer::Said(200 | 201, _))
-                && !it.body["warning_codes"].to_string().contains("unsupported_node")
                 && (is_calm || !it.body["warning_codes"].to_string().contains("nodes_unreachable"))
         };
         // A node that restarts may lose its objects, and does not know the other nodes at first.

@@ -183,28 +183,19 @@ impl Run {
 
     /// Returns the gossip settings for a node that starts now.
     fn gossip_settings(&self, member: Member, name: &str, foreign: bool) -> gossip::Settings {
-        let mut metadata = vec![(METADATA_PROGRAM, "0.1.0".into())];
+        let id =
+            NodeId::parse(self.node_name(name).as_bytes()).expect("the generated name is valid");
+        let generation = self.unix_millis(member);
+        let mut settings =
+            gossip::Settings::new(id, self.instance_id(member), gossip_addr(member), generation);
+        settings.cluster = cluster(foreign).into();
+        settings.keys = self.keys(foreign);
+        settings.pace.gone = self.case.shape.remembered.0;
         if self.case.shape.mixed && member.at % 2 == 1 {
-            metadata =
+            settings.notes =
                 vec![(METADATA_PROGRAM, "99.0.0".into()), (200, "yet to be invented".into())];
         }
-        if !self.case.shape.mixed {
-            metadata.clear();
-        }
-        gossip::Settings {
-            cluster: cluster(foreign).into(),
-            keys: self.keys(foreign),
-            boot: self.instance_id(member),
-            generation: self.unix_millis(member),
-            id: NodeId::parse(self.node_name(name).as_bytes())
-                .expect("the generated name is valid"),
-            addr: gossip_addr(member),
-            notes: metadata,
-            pace: gossip::Timing {
-                gone: self.case.shape.remembered.0,
-                ..gossip::Timing::default()
-            },
-        }
+        settings
     }
 
     /// Returns a node's Unix time in milliseconds, which becomes its gossip generation.

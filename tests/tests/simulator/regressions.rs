@@ -8,7 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// The cases that take a second or more, which do not run at the default level of effort.
-const SLOW: [&str; 34] = [
+const SLOW: [&str; 33] = [
     "abandoned-logins-during-a-drain.yaml",
     "agent-starts-beside-a-draining-node.yaml",
     "certificate-in-backoff-at-rest.yaml",
@@ -35,7 +35,6 @@ const SLOW: [&str; 34] = [
     "read-after-an-interrupted-reunion.yaml",
     "refusal-dated-in-the-future.yaml",
     "refusal-during-a-change-of-rules.yaml",
-    "repeated-change-beside-an-old-node.yaml",
     "return-by-replayed-datagrams.yaml",
     "second-handshake-of-a-forwarder.yaml",
     "session-behind-a-leaving-node.yaml",
