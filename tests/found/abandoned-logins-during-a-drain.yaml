@@ -15,7 +15,6 @@ shape:
   lanes: 1
   login: true
   operator: true
-  security-level: 1
   shortcut-requests: 3
   tls: true
   workers: 1

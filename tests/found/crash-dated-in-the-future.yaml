@@ -1,7 +1,7 @@
 # A node whose date is 30 days ahead records the crash of another node. That crash must not keep the
 # problem `crash_loop` in the list.
 seed: 11000003198
-shape: { nodes: 3, init: true, security-level: 2, workers: 2, agents: 3, tunnels: 2, endpoints: 2, clients: 3, lanes: 4, cluster-queries: true, drain-delay: 5s, join: name }
+shape: { nodes: 3, init: true, workers: 2, agents: 3, tunnels: 2, endpoints: 2, clients: 3, lanes: 4, cluster-queries: true, drain-delay: 5s, join: name }
 link: { latency: 20ms, jitter: 20ms, zone-latency: 2ms }
 load: { requests: 1, late: 1, body-bytes: 200, kinds: [] }
 warm-up: 12s

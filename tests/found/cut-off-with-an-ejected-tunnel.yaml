@@ -4,7 +4,6 @@ shape:
   nodes: 3
   node-added-at: 35s 52ms 548us 884ns
   init: true
-  security-level: 3
   workers: 3
   clients: 3
   lanes: 6

@@ -4,7 +4,6 @@ shape:
   nodes: 3
   node-added-at: 0s
   init: true
-  security-level: 2
   workers: 1
   agents: 1
   tunnels: 1

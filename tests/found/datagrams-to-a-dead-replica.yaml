@@ -4,7 +4,6 @@ shape:
   nodes: 1
   node-added-at: 0s
   init: true
-  security-level: 1
   workers: 1
   agents: 4
   tunnels: 2

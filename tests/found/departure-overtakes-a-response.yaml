@@ -3,7 +3,6 @@
 seed: 983287
 shape:
   nodes: 5
-  security-level: 2
   workers: 2
   agents: 2
   tunnels: 2

@@ -24,7 +24,6 @@ shape:
   lanes: 1
   nodes: 4
   operator: true
-  security-level: 1
   tcp: true
   tcp-ways:
   - connect

@@ -1,6 +1,6 @@
 # A node that had left waited for its crashed peer, and the checker required it to serve.
 seed: 1
-shape: { init: true, security-level: 3, nodes: 2, agents: 2, endpoints: 1, clients: 2 }
+shape: { init: true, nodes: 2, agents: 2, endpoints: 1, clients: 2 }
 load: { requests: 10, every: 15s, kinds: [] }
 warm-up: 22s
 heal: 145s

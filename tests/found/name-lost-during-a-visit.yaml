@@ -4,7 +4,6 @@ seed: 981819
 shape:
   nodes: 4
   init: true
-  security-level: 3
   workers: 3
   endpoints: 1
   clients: 3

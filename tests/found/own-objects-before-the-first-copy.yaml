@@ -29,7 +29,6 @@ shape:
   nodes: 4
   operator: true
   production-order: true
-  security-level: 1
   tenants: true
   tls: true
   udp: true

@@ -4,7 +4,6 @@ shape:
   nodes: 2
   node-added-at: 0s
   init: false
-  security-level: 2
   workers: 2
   agents: 2
   tunnels: 2

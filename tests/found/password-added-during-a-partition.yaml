@@ -4,7 +4,6 @@ shape:
   nodes: 4
   node-added-at: 0s
   init: true
-  security-level: 3
   workers: 3
   agents: 2
   tunnels: 1

@@ -4,7 +4,6 @@ shape:
   nodes: 3
   node-added-at: 0s
   init: false
-  security-level: 2
   workers: 1
   agents: 3
   tunnels: 2

@@ -4,7 +4,6 @@ shape:
   nodes: 4
   node-added-at: 0s
   init: false
-  security-level: 2
   workers: 3
   agents: 1
   tunnels: 1

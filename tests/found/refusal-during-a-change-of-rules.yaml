@@ -4,7 +4,6 @@ shape:
   nodes: 1
   node-added-at: 0s
   init: true
-  security-level: 3
   workers: 3
   agents: 3
   tunnels: 2

@@ -4,7 +4,6 @@ shape:
   nodes: 1
   node-added-at: 0s
   init: false
-  security-level: 2
   workers: 1
   agents: 2
   tunnels: 1

@@ -4,7 +4,6 @@ shape:
   nodes: 2
   node-added-at: 32s 560ms 544us 973ns
   init: true
-  security-level: 2
   workers: 1
   agents: 1
   tunnels: 1

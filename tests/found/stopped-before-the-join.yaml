@@ -1,7 +1,7 @@
 # A new node is cut off, and is stopped before it has joined. It must not answer from its empty
 # records.
 seed: 1
-shape: { nodes: 2, node-added-at: 56s, init: true, security-level: 1, tenants: true }
+shape: { nodes: 2, node-added-at: 56s, init: true, tenants: true }
 load: { requests: 1, late: 0, kinds: [] }
 heal: 64s
 faults:

@@ -4,7 +4,6 @@ shape:
   nodes: 3
   node-added-at: 39s 105ms 272us 369ns
   init: true
-  security-level: 2
   workers: 2
   agents: 2
   tunnels: 1

@@ -1,8 +1,5 @@
 # Pico server for pico.test. Run `pico config reference` to list all keys.
 
-# Level 3 keeps each endpoint closed until it is protected or declared public. The default is 1.
-security-level: 2
-
 # Certificates are obtained and renewed automatically.
 acme:
   domains: ["pico.test", "*.pico.test"]

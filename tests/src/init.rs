@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 /// The command that has written [`FILE`] into [`DIRECTORY`].
 pub const COMMAND: &str = "init pico.test --accept-terms --address 10.1.0.1 --web-server none \
-                           --acme.dns.bind-addr :53 --ports 20000-20011 --security-level 2";
+                           --acme.dns.bind-addr :53 --ports 20000-20011";
 
 /// The output of [`COMMAND`]. A test runs the command, and fails if its output has changed.
 pub const FILE: &str = include_str!("../init/pico.yaml");
@@ -44,16 +44,6 @@ impl Shape {
         self.acme = server.config.acme;
         self.history = server.config.history.is_some();
         self.operator = true;
-    }
-
-    /// Returns whether the nodes run at security level 2 or higher.
-    pub const fn is_level_two(&self) -> bool {
-        self.init && self.security_level >= 2
-    }
-
-    /// Returns whether the nodes run at security level 3.
-    pub const fn is_level_three(&self) -> bool {
-        self.init && self.security_level == 3
     }
 
     /// Returns a key that is set although it contradicts `init`.

@@ -10,7 +10,7 @@ use pico_core::routing::Hosts;
 use pico_core::{Instant, Seed};
 
 /// One version of an endpoint's rule. The default is the same as having no rule.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Rule {
     /// Whether the endpoint has its [custom domain](host_name).
@@ -59,7 +59,7 @@ pub struct Visit {
     pub method: &'static str,
     /// The host name and password.
     pub visitor: Visitor,
-    /// Whether the client presents a valid token, or needs none on the proxy port.
+    /// Whether the client presents a valid token, or needs none for its way in.
     pub passes_port: bool,
     /// When the client started.
     pub began: Instant,
@@ -88,7 +88,11 @@ impl Rule {
     /// Generates a version of the rule for an endpoint.
     pub fn of(case: &Case, version: u64, endpoint: usize) -> Self {
         if !case.shape.has_rules() {
-            return Self::default();
+            // TCP clients that cannot get a token need a rule. With `init`, the operator sets it.
+            let shape = &case.shape;
+            let is_open = shape.tcp && !shape.init && shape.token_lifetime.0.is_zero();
+            let access = if is_open { Access::Public } else { Access::Token };
+            return Self { access, ..Self::default() };
         }
         let seed = Seed::from_u64(case.seed).fork_at("rules", version);
         let mut rng = seed.fork_at("endpoint", endpoint as u64).into_rng();
@@ -140,6 +144,12 @@ impl Rule {
             Access::Token => has_tokens && other.access != Access::Token,
             Access::Basic(_) => !matches!(other.access, Access::Basic(_)),
         }
+    }
+
+    /// Returns whether the rule grants access itself, so that the agent need not declare the
+    /// endpoint public.
+    pub fn is_grant(&self) -> bool {
+        self.access != Access::Token || self.network.is_some()
     }
 
     /// Returns whether a visit that the rule allows must wait for a password hash.
@@ -197,13 +207,15 @@ impl Denial {
 /// Returns a version of all rules, as a node would read them from its endpoints file.
 pub fn compile(case: &Case, version: u64) -> Rules {
     let (mut rules, mut hosts) = (Vec::new(), Hosts::default());
-    for index in (0..case.shape.endpoints).filter(|_| case.shape.has_rules()) {
+    for index in 0..case.shape.endpoints {
         let (rule, name) = (Rule::of(case, version, index), format!("endpoint-{index}"));
         if rule.has_domain {
             let id = name.parse().expect("the generated name is valid");
             hosts.add(&host_name(&name, true), &id).expect("each endpoint has its own domain");
         }
-        rules.push(rule.compile(&name));
+        if case.shape.has_rules() || rule != Rule::default() {
+            rules.push(rule.compile(&name));
+        }
     }
     rules.extend(crate::login::rules().filter(|_| case.shape.has_login()));
     Rules::new(rules, hosts)

@@ -259,9 +259,6 @@ impl Case {
         if let Some(key) = shape.conflict_with_init() {
             return Err(format!("shape.init cannot be combined with shape.{key}"));
         }
-        if !(1..=3).contains(&shape.security_level) {
-            return Err("shape.security-level must be 1, 2 or 3".into());
-        }
         if shape.node_added_at > self.heal {
             return Err("shape.node-added-at must not be later than heal".into());
         }

@@ -28,7 +28,7 @@ pub use file::CaseError;
 pub use layout::{Distance, Zone};
 pub use link::{Chance, Link, LinkChange};
 pub use load::{Kind, Load};
-pub use shape::{Join, Member, Role, Shape};
+pub use shape::{Ignored, Join, Member, Role, Shape};
 pub use span::Span;
 pub use swarm::Swarm;
 

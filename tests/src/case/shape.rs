@@ -3,6 +3,7 @@
 use super::{Distance, Span, TcpWay, Zone};
 use crate::acme::Quirk;
 use core::net::{IpAddr, Ipv4Addr};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +21,9 @@ pub struct Shape {
     /// Whether the nodes run the configuration that `pico init` writes, with users who publish
     /// [sites](crate::sites). This sets `tls`, `keys`, `disk`, `history`, `acme` and `operator`.
     pub init: bool,
-    /// The security level of the nodes with `init`: 1, 2 or 3. Other nodes run at level 1.
-    pub security_level: u8,
+    /// Has no effect. Case files up to version 0.1.6 contain this key.
+    #[serde(skip_serializing)]
+    pub security_level: Ignored,
     /// The number of workers per node.
     pub workers: u16,
     /// The number of agents. Each agent has its own service.
@@ -147,6 +149,17 @@ pub struct Shape {
     pub production_order: bool,
 }
 
+/// The value of a key that is read and discarded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(from = "IgnoredAny")]
+pub struct Ignored;
+
+impl From<IgnoredAny> for Ignored {
+    fn from(_: IgnoredAny) -> Self {
+        Self
+    }
+}
+
 /// How nodes discover each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -166,7 +179,7 @@ impl Default for Shape {
             nodes: 1,
             node_added_at: Span::default(),
             init: false,
-            security_level: 2,
+            security_level: Ignored,
             workers: 2,
             agents: 3,
             tunnels: 2,

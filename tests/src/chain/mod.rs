@@ -9,6 +9,7 @@ use crate::actors::wire::Head;
 use crate::case::{Case, Member, Role};
 use crate::defaults;
 use crate::kernel::{Location, MachineId, Trace, World};
+use crate::run::close_undeclared_endpoints;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent;
@@ -48,6 +49,7 @@ impl Chain {
         let limits = Arc::new(limits);
         let process = world.process(Member { role: Role::Node, at: 0 });
         let mut config = defaults::single_server();
+        close_undeclared_endpoints(&mut config);
         config.limits = Arc::clone(&limits);
         // The reference model knows only HTTP/1, and would reject the preface of HTTP/2.
         config.http2 = false;
@@ -63,7 +65,8 @@ impl Chain {
         });
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
-        let listener = ListenerOptions::new(endpoint, to);
+        let mut listener = ListenerOptions::new(endpoint, to);
+        listener.public = true;
         let (host, port) = (UPSTREAM.ip().to_string(), UPSTREAM.port());
         let server = agent::Server { host, port, prefix: String::new() };
         let settings = Options::new(server, Identity::default(), vec![listener]);

@@ -1,5 +1,4 @@
-//! Part of invariant 38: at security level 3, a refused visit stays refused unless a later change
-//! grants it.
+//! Part of invariant 38: a refused visit stays refused unless a later change grants it.
 //!
 //! This compares visits with each other, and does not use the model of how rules combine.
 
@@ -10,7 +9,7 @@ use crate::sites::Decision;
 
 /// Compares each visit that has reached a service with the latest refusal of such a visit.
 pub(super) fn check(run: &Run) -> Result<(), Violation> {
-    let visits = if run.case.shape.is_level_three() { visits::at_rest(run) } else { Vec::new() };
+    let visits = visits::at_rest(run);
     let state = &run.administration;
     for visit in &visits {
         let Some(arrival) = visit.arrivals.first() else { continue };

@@ -168,14 +168,14 @@ impl Outage<'_> {
     }
 }
 
-/// Returns from when a node can become ready. At level 3, a node that has left its cluster waits
-/// until a ready peer runs, or else all nodes do, as they must after `heal`.
+/// Returns from when a node can become ready. A node that has left its cluster waits until a ready
+/// peer runs, or else all nodes do, as they must after `heal`.
 fn joinable_from(run: &Run, node: &Instance) -> Instant {
     let nodes = || run.instances.of(Role::Node);
     let has_left = nodes().any(|old| {
         old.member == node.member && old.number < node.number && old.exit == Some(Exit::Drained)
     });
-    if !has_left || !run.case.shape.is_level_three() || run.case.shape.nodes == 1 {
+    if !has_left || run.case.shape.nodes == 1 {
         return node.started;
     }
     let peers = nodes().filter(|peer| peer.member != node.member);

@@ -54,7 +54,7 @@ impl Law {
             {
                 continue;
             }
-            if run.verdicts.judge_unless(excuse.or(empty_node_excuse(run, &visit)))
+            if run.verdicts.judge_unless(excuse)
                 && let Some(arrival) = wrong
             {
                 let what = if arrival.site == Site::Preview {
@@ -110,7 +110,7 @@ fn is_for_displaced_agent(run: &Run, visit: &FinishedVisit<'_>) -> bool {
 /// Returns whether the added node is ready, if it has been cut off from the others since its start.
 fn readiness_of_isolated_node(run: &Run) -> Option<bool> {
     let shape = &run.case.shape;
-    let node = shape.added_node().filter(|_| shape.is_level_two())?;
+    let node = shape.added_node()?;
     let first = run.instances.of(Role::Node).find(|instance| instance.member == node)?;
     let now = run.world.now();
     let isolates = |fault: &Fault| {
@@ -123,14 +123,6 @@ fn readiness_of_isolated_node(run: &Run) -> Option<bool> {
     let current = run.instances.current(node).filter(|instance| !instance.foreign)?;
     let is_isolated = run.case.faults.iter().any(isolates);
     is_isolated.then(|| run.views.ready_at(current).is_some())
-}
-
-/// Returns an excuse if a visit's node may have lacked the rules. At level 1, such a node serves.
-pub(super) fn empty_node_excuse(run: &Run, visit: &FinishedVisit<'_>) -> Option<Excuse> {
-    let shape = &run.case.shape;
-    let is_added = shape.added_node().is_some_and(|node| node.at == visit.record.visit.node);
-    Excuse::Starting
-        .when(is_added && !shape.is_level_two() && may_lack_rules(run, visit.record.began))
 }
 
 /// Returns whether the added node has not yet been in sync with another node for a second.

@@ -88,7 +88,7 @@ fn judge(run: &Run, visit: &Visit, arrived: Option<Instant>) -> Result<(), Strin
         rule.has_domain = true;
         denials.extend(rule.denial(visit));
     }
-    if run.requires_new_credentials(&rules) {
+    if run.requires_new_proof(visit, &rules) {
         denials.push(Denial::Credentials);
     }
     sometimes!(RuleDenied if denials.iter().any(|denial| *denial != Denial::Credentials));

@@ -2,7 +2,6 @@
 
 use super::disruptions::{TRANSIT, earlier};
 use super::path::Failure;
-use super::protection::empty_node_excuse;
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Violation};
 use crate::actors::{Query, VisitRecord};
@@ -75,9 +74,6 @@ fn excuse(
 ) -> Option<Excuse> {
     let record = visit.record;
     let path = visit.path(run, site);
-    if let Some(excuse) = empty_node_excuse(run, visit) {
-        return Some(excuse);
-    }
     let decisions = visit.decisions(run, visit.ended);
     let is_refused_by_node = decisions.iter().all(|it| matches!(it, Restricted | Closed));
     if is_refused_by_node && path.has_sound_entry(run) {

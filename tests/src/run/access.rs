@@ -174,7 +174,7 @@ impl Run {
     /// `until`, at any node that it may have entered through.
     pub fn rules_in_force(&self, visit: &Visit, until: Instant) -> Vec<Rule> {
         if !self.case.shape.has_rules() {
-            return vec![Rule::default()];
+            return vec![Rule::of(&self.case, 0, visit.endpoint)];
         }
         let is_direct = self.rule_periods.iter().any(|it| Some(it.member.ip()) == visit.front);
         let periods = self.rule_periods.iter().filter(|period| {
@@ -272,12 +272,18 @@ impl Run {
     pub fn has_access_changed(&self, visit: &Visit, ended: Instant) -> bool {
         let rules = self.rules_in_force(visit, ended);
         let denials = rules.iter().filter_map(|rule| rule.denial(visit)).count();
-        denials < rules.len() && (denials > 0 || self.requires_new_credentials(&rules))
+        denials < rules.len() && (denials > 0 || self.requires_new_proof(visit, &rules))
     }
 
-    /// Returns whether one of these versions requires credentials that the previous did not verify.
-    pub fn requires_new_credentials(&self, rules: &[Rule]) -> bool {
-        rules.windows(2).any(|pair| pair[1].requires_more_than(&pair[0], self.requires_tokens()))
+    /// Returns whether one of these versions requires something that a node has not verified for a
+    /// visit under the previous version: other credentials, or the agent's declaration.
+    pub fn requires_new_proof(&self, visit: &Visit, rules: &[Rule]) -> bool {
+        let has_tokens = self.requires_tokens();
+        let relies_on_declaration = !has_tokens && visit.way.is_none();
+        rules.windows(2).any(|pair| {
+            pair[1].requires_more_than(&pair[0], has_tokens)
+                || relies_on_declaration && pair[0].is_grant() && !pair[1].is_grant()
+        })
     }
 }
 

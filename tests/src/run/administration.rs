@@ -6,7 +6,7 @@
 use super::Run;
 use super::boot::{PORTS, StartAs};
 use crate::actors::{ActorClock, Answer, Operator, Query, Request};
-use crate::case::{Member, Role, Shape};
+use crate::case::{Member, Role};
 use crate::check::{disruptions, gossipers};
 use crate::draw::Draw as _;
 use crate::kernel::{Location, MachineId, ProcessId};
@@ -50,10 +50,9 @@ struct PendingChange {
 }
 
 impl Administration {
-    pub(super) fn new(seed: &Seed, shape: &Shape) -> Self {
-        let policy = Policy::new(shape);
+    pub(super) fn new(seed: &Seed) -> Self {
         Self {
-            versions: vec![PolicyVersion::new(policy, Instant::ZERO)],
+            versions: vec![PolicyVersion::new(Policy::default(), Instant::ZERO)],
             changes: Vec::new(),
             wrong_response: None,
             tokens: BTreeMap::new(),

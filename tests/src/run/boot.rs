@@ -156,6 +156,8 @@ impl Run {
             EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid"),
             agent::Service { host: service.ip().to_string(), port: SERVICE },
         );
+        // Tokens protect the endpoint. With `init` or TCP, a rule opens it instead.
+        listener.public = !(self.requires_tokens() || self.case.shape.init || self.case.shape.tcp);
         listener.retry_for = self.case.shape.retry_for.0;
         let probe = HealthProbe::http(HEALTH_PATH).filter(|_| self.case.shape.health_checks);
         listener.health_check = probe

@@ -44,6 +44,7 @@ pub use administration::Administration;
 pub use forwarders::Forwarding;
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Exit, Instance, Instances};
+pub(crate) use nodes::close_undeclared_endpoints;
 pub use outcomes::Outcomes;
 pub use revocations::{Confirmation, RevocationRecord, parse_revocation};
 pub use stats::{ClusterStats, GossipStats, Reconnection};
@@ -186,7 +187,7 @@ impl Run {
             tunnels: Tunnels::default(),
             schedule: Schedule::of(&case),
             monitor: monitor::Monitor::default(),
-            administration: Administration::new(&seed, &case.shape),
+            administration: Administration::new(&seed),
             sites: sites::Sites::default(),
             udp_clients: udp_clients::UdpClients::default(),
             operator_agents: operator_agents::OperatorAgents::default(),

@@ -107,11 +107,7 @@ impl Run {
         config.is_drain_delay_set = shape.is_drain_delay_set();
         config.startup_hold = defaults::STARTUP_HOLD;
         config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
-        if !shape.is_level_two() {
-            config.security_level = SecurityLevel::One;
-        } else if shape.is_level_three() {
-            config.security_level = SecurityLevel::Three;
-        }
+        close_undeclared_endpoints(&mut config);
         config.endpoint_metrics = usize::MAX;
         pico_io::admin::enable_admin_pages(&mut config);
         if shape.public_ports {
@@ -242,6 +238,11 @@ impl Run {
             Join::Name => vec![(NAME.to_owned(), GOSSIP)],
         }
     }
+}
+
+/// Makes a simulated node serve only the endpoints that are protected or declared public.
+pub(crate) const fn close_undeclared_endpoints(config: &mut NodeConfig) {
+    config.security_level = SecurityLevel::Three;
 }
 
 /// Returns a node's gossip address.

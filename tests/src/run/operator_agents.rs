@@ -91,9 +91,9 @@ impl Run {
         }
     }
 
-    /// Returns the added node if it is running. Only level 2 keeps an empty node closed.
+    /// Returns the added node if it is running.
     fn status_node(&self) -> Option<Member> {
-        let node = self.case.shape.added_node().filter(|_| self.case.shape.is_level_two())?;
+        let node = self.case.shape.added_node()?;
         self.instances.current(node).map(|_| node)
     }
 

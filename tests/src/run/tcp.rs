@@ -63,6 +63,13 @@ impl Run {
         } else {
             self.client_of(id).ip()
         };
+        // Without keys, a node accepts no token, which only the direct ways do not need. With
+        // `init`, every client has its owner's token.
+        let passes_port = if self.requires_tokens() {
+            has_token && visitor.login.is_none()
+        } else {
+            way.is_direct() || self.case.shape.init
+        };
         let status = record.status.or_else(|| self.forwarders.get(&id)?.refusal());
         Visit {
             id,
@@ -72,7 +79,7 @@ impl Run {
             way: Some(way),
             method: "CONNECT",
             visitor,
-            passes_port: has_token && visitor.login.is_none() || !self.requires_tokens(),
+            passes_port,
             began: record.began,
             decided: record.decided,
             refusal: status.filter(|_| record.outcome == TcpOutcome::Refused),

@@ -82,7 +82,7 @@ impl Listener {
         let service = |port| Service { host: self.service.ip().to_string(), port };
         let endpoint = self.site.endpoint().parse().expect("the name is valid");
         let mut options = ListenerOptions::new(endpoint, service(self.port));
-        options.public = policy.is_level_three && self.site.is_declared();
+        options.public = self.site.is_declared();
         if !self.site.is_http() {
             let mut tcp = TcpOptions::default();
             tcp.udp = self.site.is_udp();

@@ -85,9 +85,9 @@ impl Change {
             4 | 5 => Self::Route(!policy.has_route),
             6..=8 => {
                 let rules = ["alice-wiki", "alice-*"].map(|pattern| {
-                    // Most rules have the level's default for `inherit`.
+                    // Most rules inherit, as they do by default.
                     let rule = Rule::draw(rng, clients);
-                    (pattern, Rule { inherits: rule.inherits != policy.is_level_three, ..rule })
+                    (pattern, Rule { inherits: !rule.inherits, ..rule })
                 });
                 Self::File(rules.into_iter().filter(|_| rng.chance(1, 3)).collect())
             }
@@ -101,8 +101,8 @@ impl Change {
                 };
                 Self::AgentRule(site, Some(rule).filter(|rule| *rule != Rule::default()))
             }
-            13 if policy.is_level_two && has_notes_rule && !has_dev => Self::SilentTakeover,
-            13 if policy.is_level_two => Self::SecondHolder,
+            13 if has_notes_rule && !has_dev => Self::SilentTakeover,
+            13 => Self::SecondHolder,
             14 => Self::Invite(Tenant::Alice),
             _ => {
                 let sites =
@@ -121,8 +121,8 @@ impl Change {
             return Self::Rule(pattern, None);
         }
         let mut rule = Rule::draw(rng, clients);
-        // Level 2 can refuse to edit an exception unless the request states `inherit`.
-        let is_exception = policy.is_level_two && old.is_some_and(Rule::is_final);
+        // A node can refuse to edit an exception unless the request states `inherit`.
+        let is_exception = old.is_some_and(Rule::is_final);
         rule.inherits |= is_exception && rule.is_ban();
         if !rule.inherits && (is_exception || rng.chance(1, 6)) {
             Self::Exception(pattern, rule)

@@ -64,7 +64,7 @@ impl Site {
         matches!(self, Self::Preview | Self::Status)
     }
 
-    /// Returns whether the site's agents declare it public at security level 3.
+    /// Returns whether the site's agents declare it public.
     pub const fn is_declared(self) -> bool {
         matches!(self, Self::Wiki | Self::Notes | Self::Preview | Self::Status)
     }

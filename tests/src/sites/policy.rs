@@ -2,7 +2,6 @@
 
 use super::rule::NOBODY;
 use super::{HostName, Rule, Site, Tenant, Visit, VisitKind};
-use crate::case::Shape;
 use crate::init::DIRECTORY;
 use crate::login;
 use pico_core::Instant;
@@ -12,12 +11,9 @@ use pico_io::config::in_memory;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The configuration of all sites at one time.
+/// The configuration of all sites at one time. The default is that of a new server.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct Policy {
-    pub(super) is_level_two: bool,
-    pub(super) is_level_three: bool,
     pub(super) tenants: BTreeSet<Tenant>,
     /// The tenants whose agents have a valid credential.
     pub(super) invited: BTreeSet<Tenant>,
@@ -109,15 +105,6 @@ impl Decision {
 }
 
 impl Policy {
-    /// Returns the policy of a new server.
-    pub fn new(shape: &Shape) -> Self {
-        Self {
-            is_level_two: shape.is_level_two(),
-            is_level_three: shape.is_level_three(),
-            ..Self::default()
-        }
-    }
-
     /// Returns the site that a host name leads to.
     pub fn site(&self, host: HostName) -> Option<Site> {
         match host {
@@ -211,18 +198,17 @@ impl Policy {
 
     fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
         let rules = self.server_rules(site);
-        let skips_patterns = self.is_level_three && !site.is_http();
+        let skips_patterns = !site.is_http();
         let mut applicable =
             rules.iter().filter(|(name, _)| !(skips_patterns && name.ends_with('*')));
         let password = applicable.find_map(|(_, rule)| rule.password);
         let is_checked = password.is_some() || rules.iter().any(|(_, rule)| rule.allowed.is_some());
-        let is_closed_by_default =
-            self.is_level_two && visit.kind == VisitKind::Connect && password.is_none();
+        let is_closed_by_default = visit.kind == VisitKind::Connect && password.is_none();
         Credentials {
             password,
             token: site == Site::Database || is_closed_by_default,
             agent_password: self.agent_rules.get(&site).and_then(|rule| rule.password),
-            declaration: self.is_level_three && site.is_http() && !is_checked,
+            declaration: site.is_http() && !is_checked,
         }
     }
 
@@ -243,12 +229,12 @@ impl Policy {
 
     /// Returns whether a managed rule gets `inherit` from a request that does not state the key.
     pub(super) fn inherits_by_default(&self, pattern: &str, new: &Rule) -> bool {
-        let is_overridden = self.has_final_file_rule(pattern);
         match self.managed_rules.get(pattern) {
             Some(old) if old.inherits || old == new => old.inherits,
-            _ if new.is_ban() => self.is_level_two,
-            Some(old) => old.is_ban() || is_overridden && old.password.is_none(),
-            None => self.is_level_two || is_overridden,
+            Some(old) if !new.is_ban() => {
+                old.is_ban() || self.has_final_file_rule(pattern) && old.password.is_none()
+            }
+            Some(_) | None => true,
         }
     }
 
@@ -259,10 +245,8 @@ impl Policy {
         for (index, (pattern, rule)) in self.file_rules.iter().enumerate() {
             let mut keys = rule.keys();
             keys["endpoint"] = json!(pattern);
-            // At level 3, the file states only the exceptions.
-            if self.is_level_three
-                && keys.as_object_mut().and_then(|it| it.remove("inherit")).is_none()
-            {
+            // The file states only the exceptions.
+            if keys.as_object_mut().and_then(|it| it.remove("inherit")).is_none() {
                 keys["inherit"] = json!(false);
             }
             if let Some(password) = rule.password {
@@ -283,8 +267,7 @@ impl Policy {
         }
         let path = format!("{DIRECTORY}/endpoints.yaml");
         files.push((path.clone().into(), Value::Array(rules).to_string()));
-        let level = if self.is_level_three { SecurityLevel::Three } else { SecurityLevel::Two };
-        in_memory::rules(&path, level, files).expect("the generated file is valid")
+        in_memory::rules(&path, SecurityLevel::Three, files).expect("the generated file is valid")
     }
 }
 

@@ -35,6 +35,7 @@ use crate::case::{Case, Member, Role};
 use crate::defaults;
 use crate::gossip::GENERATION;
 use crate::kernel::{Location, MachineId, Trace, World};
+use crate::run::close_undeclared_endpoints;
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::agent::{self, AgentMachine, ListenerOptions, Options};
@@ -105,6 +106,7 @@ impl Testbed {
         let instance = InstanceId(host.at as u64 + 1);
         let settings = gossip::Settings::new(id, instance, address(GOSSIP), GENERATION);
         let mut config = defaults::node_config(settings);
+        close_undeclared_endpoints(&mut config);
         if host.at > 0 {
             config.seeds = vec![(Member { at: 0, ..host }.ip().to_string(), GOSSIP)];
         }
@@ -133,8 +135,8 @@ impl Testbed {
         self.add_process(Process { host, machine })
     }
 
-    /// Starts an agent that registers `endpoint` at `node`. Its connections to its service appear in
-    /// [`accept`](Self::accept). `configure` can change the agent's options.
+    /// Starts an agent that registers `endpoint` at `node`, and declares it public. Its connections
+    /// to its service appear in [`accept`](Self::accept). `configure` can change the agent's options.
     ///
     /// # Panics
     /// Panics if `endpoint` is not an endpoint ID, or if `configure` leaves invalid options.
@@ -146,7 +148,9 @@ impl Testbed {
     ) -> Process {
         let host = self.next_host(Role::Agent);
         let service = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE_PORT };
-        let listener = ListenerOptions::new(endpoint.parse().expect("a valid endpoint"), service);
+        let mut listener =
+            ListenerOptions::new(endpoint.parse().expect("a valid endpoint"), service);
+        listener.public = true;
         let server = agent::Server {
             host: node.host.ip().to_string(),
             port: UPSTREAM,

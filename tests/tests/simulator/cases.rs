@@ -14,6 +14,16 @@ fn case_round_trips_through_yaml() {
 }
 
 #[test]
+fn security_level_of_a_stored_case_is_ignored() {
+    // A deployment is parsed twice.
+    for rest in ["", "config: {}\n"] {
+        let stored = Case::parse(&format!("shape: {{ security-level: 1 }}\n{rest}")).unwrap();
+        assert_eq!(stored, Case::parse(&format!("shape: {{}}\n{rest}")).unwrap());
+        assert!(!stored.text().contains("security-level"));
+    }
+}
+
+#[test]
 fn generated_case_is_determined_by_its_seed() {
     let draw = |seed| Case::swarm(seed, &Swarm::with_faults());
     assert_eq!(draw(7), draw(7));

@@ -38,11 +38,6 @@ pub(super) fn shape(root: &Seed, case: &mut Case) {
         forwarders: generated.forwarders,
         tenants: rng.chance(1, 6),
         login: rng.chance(1, 3),
-        security_level: if rng.chance(3, 4) {
-            *root.fork("level").into_rng().pick(&[2, 3])
-        } else {
-            1
-        },
         udp: root.fork("udp").into_rng().chance(1, 2),
         production_order: generated.production_order,
         ..Shape::default()
