@@ -218,7 +218,8 @@ impl Operator {
         request: Option<usize>,
     ) {
         let (now, mut outbox) = (self.io.clock.now(), Outbox::new());
-        outbox.put(format!("{method} {path} HTTP/1.1\r\nHost: node\r\n").as_bytes());
+        let host = self.nodes[to].0;
+        outbox.put(format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\n").as_bytes());
         let script = request.map(|index| &self.requests[index].0);
         if let Some(token) = script.and_then(|it| it.token.as_ref()).or(self.token.as_ref()) {
             outbox.put(format!("Authorization: Bearer {token}\r\n").as_bytes());
