@@ -11,6 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
+warm-up: 5s
 heal: 60s
 faults:
   - { fault: clock-back, who: node-1, at: 10s, by: 1year }

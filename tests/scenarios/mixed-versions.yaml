@@ -12,6 +12,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
+warm-up: 5s
 heal: 60s
 faults:
   - { fault: intruder, who: nodes, how: future, at: 5s, lasts: 50s }

@@ -11,6 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
+warm-up: 5s
 heal: 90s
 faults:
   - { fault: namesake, who: node-3, of: node-1, at: 20s, lasts: 40s }

@@ -11,6 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
+warm-up: 5s
 heal: 70s
 faults:
   - { fault: intruder, who: nodes, how: replay, at: 5s, lasts: 60s }

@@ -152,9 +152,10 @@ fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
         shape: { nodes: 4, agents: 200, endpoints: 1, clients: 1, tunnels: 1, workers: 1 }
         load: { requests: 0, late: 0 }
         warm-up: 35s
+        heal: 75s
         faults: [{ fault: crash, who: node-0, at: 40s }]";
     let run = with_hidden_faults(&parse(case), |case| {
-        case.faults.push(cut("agents", "node-1,node-2", Span::secs(0), Span::secs(60)));
+        case.faults.push(cut("agents", "node-1,node-2", Span::secs(0), Span::secs(75)));
     });
     let detail = expect_violation(run, 14);
     assert!(detail.contains("reconnected to one node"), "{detail}");
@@ -162,7 +163,9 @@ fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
 
 #[test]
 fn node_that_exits_by_itself_is_a_violation() {
-    let case = parse("shape: { nodes: 1 }\nload: { requests: 0, late: 0 }\nwarm-up: 5s");
+    let mut case = parse("shape: { nodes: 1 }\nload: { requests: 0, late: 0 }\nwarm-up: 5s");
+    // Without any fault, invariant 4 would report first that the node announces its departure.
+    case.faults.push(Fault::Drift { who: "node-0".into(), ppm: 1 });
     let mut run = Run::new(case, Trace::default());
     run.warm_up();
     let node = run.instances.of(Role::Node).next().expect("a node").machines[0];

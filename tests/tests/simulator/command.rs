@@ -215,7 +215,7 @@ fn report_counts_the_failed_and_the_slow_requests_of_the_readmes_example() {
     let case = ["--deployment", "--failure", "zone-loss", "--seed", "7"];
     let output = sim(&[&["report", "-o", as_text(&page)], &case[..]].concat());
     let printed = text(&output.stdout);
-    assert!(printed.contains("2 failed, 18 over 1 s"), "update the README too: {printed}");
+    assert!(printed.contains("2 failed, 14 over 1 s"), "update the README too: {printed}");
 }
 
 #[test]

@@ -35,8 +35,9 @@ fn silences(run: &Run) -> usize {
 fn assert_avoided_in_time(name: &str, case: Case) {
     let run = play_untraced(case);
     let mut lost = records(&run);
+    // This includes the safe requests that a node has sent again after 2 s.
     lost.retain(|record| {
-        !complete(record) || record.ended.since(record.began) > Duration::from_millis(2_500)
+        !complete(record) || record.ended.since(record.began) > Duration::from_millis(1_500)
     });
     let last = lost.iter().map(|record| record.began).max();
     let last = last.unwrap_or_else(|| panic!("{name}: the fault had no effect"));

@@ -28,9 +28,12 @@ fn expiring_tokens_are_replaced_under_load_without_closing_tunnels() {
         )
     };
     let before_heal = |at: &Instant| *at < Instant::ZERO + Duration::from_secs(80);
-    let log_events = run.world.log_events();
+    // The nodes refuse the agent until they have formed their cluster.
+    let log_events = run.world.log_events().iter();
+    let since_online =
+        log_events.skip_while(|(.., event)| !matches!(event, LogEvent::Online { .. }));
     let gone: Vec<_> =
-        log_events.iter().filter(|(at, _, event)| before_heal(at) && went(event)).collect();
+        since_online.filter(|(at, _, event)| before_heal(at) && went(event)).collect();
     assert!(gone.is_empty(), "{gone:?}");
 }
 
