@@ -149,7 +149,10 @@ impl Run {
             recent.filter(|_| rng.chance(3, 5)).map(|it| *rng.pick(it))
         else {
             let (method, path, body) = match rng.below(8) {
-                _ if created.is_empty() => (Method::PUT, "/tenants/endpoint".into(), none),
+                // The agents of the load already use the tenant's names.
+                _ if created.is_empty() => {
+                    (Method::PUT, "/tenants/endpoint".into(), json!({"adopt": true}))
+                }
                 0 | 1 => (
                     Method::POST,
                     format!("/tenants/{tenant}/credentials"),
