@@ -7,6 +7,7 @@ use crate::case::{Member, Role};
 use crate::run::{Instance, Run, Tunnel};
 use core::time::Duration;
 use pico_core::Instant;
+use pico_core::log_event::LogEvent;
 
 /// Checks the tunnels that agents have opened after each exit of a node, and those at rest.
 pub(super) fn check(run: &Run) -> Result<(), Violation> {
@@ -25,7 +26,12 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
     let wanted = run.case.shape.tunnels.min(nodes.count());
     for agent in run.instances.of(Role::Agent).filter(|agent| agent.is_alive()) {
         let count = run.open_tunnels(agent, now).count();
-        if run.verdicts.is_violation(count < wanted, refusal(run, agent, now)) {
+        if is_displaced(run, agent, now) {
+            if run.verdicts.is_violation(count > 0, None) {
+                let detail = format!("{} was displaced, but has {count} tunnels", agent.name);
+                return Err(Violation::new(run, detail).by(agent.machines[0]));
+            }
+        } else if run.verdicts.is_violation(count < wanted, refusal(run, agent, now)) {
             let detail = format!("{} has {count} of {wanted} tunnels", agent.name);
             return Err(Violation::new(run, detail).by(agent.machines[0]));
         }
@@ -41,7 +47,7 @@ fn check_reconnections(run: &Run, dead: &Instance, died: Instant) -> Result<(), 
     let mut new_nodes = Vec::new();
     for agent in run.instances.of(Role::Agent).filter(|agent| agent.serves_until(due)) {
         let old: Vec<_> = run.open_tunnels(agent, before).collect();
-        if old.is_empty() || !old.into_iter().all(is_dead) {
+        if old.is_empty() || !old.into_iter().all(is_dead) || is_displaced(run, agent, due) {
             continue;
         }
         let mut tunnels = run.tunnels.of(run.endpoint_of(agent.member));
@@ -61,6 +67,20 @@ fn check_reconnections(run: &Run, dead: &Instance, died: Instant) -> Result<(), 
         return Err(format!("{most} of {} agents reconnected to one node", new_nodes.len()));
     }
     Ok(())
+}
+
+/// Returns whether an open agent has yielded to the private agent of its endpoint for good, by the
+/// time `at` (`spec/precedence.md#displacement`). No other agent has a reason to stay away.
+fn is_displaced(run: &Run, agent: &Instance, at: Instant) -> bool {
+    let shape = &run.case.shape;
+    let index = agent.member.at;
+    shape.is_private(index % shape.endpoints)
+        && !shape.is_private(index)
+        && run.world.log_events().iter().any(|(when, machine, event)| {
+            *when <= at
+                && *machine == agent.machines[0]
+                && matches!(event, LogEvent::Rejected { code, .. } if code == "displaced")
+        })
 }
 
 /// Returns an excuse if a quota has refused an agent of the same endpoint in the minutes before.
