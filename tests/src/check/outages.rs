@@ -6,7 +6,7 @@ use super::{Excuse, gossipers};
 use crate::actors::CONNECT;
 use crate::case::{Member, Role};
 use crate::kernel::NEVER;
-use crate::run::{Exit, Instance, Run};
+use crate::run::{Instance, Run};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
@@ -168,22 +168,32 @@ impl Outage<'_> {
     }
 }
 
-/// Returns from when a node can become ready. A node that has left its cluster waits until a ready
-/// peer runs, or else all nodes do, as they must after `heal`.
+/// Returns from when a node can become ready. A node that may lack the cluster's rules waits until a
+/// ready peer runs, or else all its seeds do, as they must after `heal`.
 fn joinable_from(run: &Run, node: &Instance) -> Instant {
-    let nodes = || run.instances.of(Role::Node);
-    let has_left = nodes().any(|old| {
-        old.member == node.member && old.number < node.number && old.exit == Some(Exit::Drained)
-    });
-    if !has_left || run.case.shape.nodes == 1 {
+    if run.case.shape.nodes == 1 || run.has_stored_rules(node) {
         return node.started;
     }
+    let nodes = || run.instances.of(Role::Node).filter(|node| !node.foreign);
+    let startup = run.startup_time(Role::Node);
     let peers = nodes().filter(|peer| peer.member != node.member);
     let ready = peers.filter_map(|peer| {
         let from = run.views.ready_at(peer)?.max(node.started);
-        peer.serves_until(from + run.startup_time(Role::Node)).then_some(from)
+        peer.serves_until(from + startup).then_some(from)
     });
-    ready.fold(node.started.max(Instant::ZERO + run.case.heal.0), Instant::min)
+    let shape = &run.case.shape;
+    let mut seeds = run.seeds();
+    if node.started < Instant::ZERO + shape.node_added_at.0 {
+        seeds.retain(|seed| Some(*seed) != shape.added_node());
+    }
+    let runs_from = |seed: &Member, from: Instant| {
+        nodes().any(|other| {
+            other.member == *seed && other.started <= from && other.serves_until(from + startup)
+        })
+    };
+    let starts = nodes().map(|other| other.started).filter(|start| *start >= node.started);
+    let complete = starts.filter(|start| seeds.iter().all(|seed| runs_from(seed, *start)));
+    ready.chain(complete).fold(node.started.max(Instant::ZERO + run.case.heal.0), Instant::min)
 }
 
 fn lifetime(process: &Instance) -> Range<Instant> {

@@ -217,6 +217,7 @@ impl Run {
                 self.schedule.triggered.extend(due.of.filter(|_| there));
                 self.execute(due.member, due.action);
             }
+            self.restore_needed_seeds();
             self.check_invariants();
         }
     }
