@@ -104,7 +104,10 @@ impl Outage<'_> {
         };
         // Agents back off while nothing accepts them.
         let backoff = Self { period: earlier(start, RECOVERY_MAX)..start, ..*self };
-        start < Instant::ZERO + run.startup_time(Role::Node)
+        // A load balancer's startup time already includes the agents' backoff.
+        let is_refusing = run.case.shape.nodes > 1 && !run.case.shape.balancer;
+        let first_backoff = if is_refusing { FIRST_BACKOFF } else { Duration::ZERO };
+        start < Instant::ZERO + run.startup_time(Role::Node) + first_backoff
             || backoff.has_gap(self.accepting_periods(joinable_from))
             || backoff.has_gap(self.balancer_periods())
             || self.has_gap(self.replica_periods(run.startup_time(Role::Agent)))
@@ -199,3 +202,7 @@ fn joinable_from(run: &Run, node: &Instance) -> Instant {
 fn lifetime(process: &Instance) -> Range<Instant> {
     process.started..process.ended.unwrap_or(NEVER)
 }
+
+/// How much later than a new cluster its agents can be online. The nodes refuse agents for up to
+/// 3 s, and the third attempt is followed by a delay of up to 8 s, of which the startup time has 2.
+const FIRST_BACKOFF: Duration = Duration::from_secs(6);
