@@ -80,7 +80,7 @@ impl Run {
         let instances: Vec<_> =
             self.instances.of(Role::Node).filter(|instance| !instance.foreign).collect();
         let all: Vec<_> = instances.iter().filter_map(|instance| self.gossip(instance)).collect();
-        if all.is_empty() {
+        if self.case.shape.nodes == 1 && !self.case.shape.gossip_only {
             return None;
         }
         let sum = |part: fn(gossip::Counts) -> u64| all.iter().map(|one| part(one.counts())).sum();
