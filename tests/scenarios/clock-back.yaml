@@ -12,8 +12,8 @@ load:
   body-bytes: 20000
   kinds: []
 warm-up: 5s
-heal: 60s
+heal: 64s
 faults:
-  - { fault: clock-back, who: node-1, at: 10s, by: 1year }
-  - { fault: crash, who: node-1, at: 12s, back: 1s }
+  - { fault: clock-back, who: node-1, at: 14s, by: 1year }
+  - { fault: crash, who: node-1, at: 16s, back: 1s }
 expect: { failed: 3, median: 30ms, p99: 500ms, max: 500ms }

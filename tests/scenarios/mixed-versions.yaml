@@ -13,7 +13,7 @@ load:
   body-bytes: 20000
   kinds: []
 warm-up: 5s
-heal: 60s
+heal: 64s
 faults:
-  - { fault: intruder, who: nodes, how: future, at: 5s, lasts: 50s }
+  - { fault: intruder, who: nodes, how: future, at: 9s, lasts: 50s }
 expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

@@ -12,10 +12,10 @@ load:
   body-bytes: 20000
   kinds: []
 warm-up: 5s
-heal: 70s
+heal: 74s
 faults:
-  - { fault: intruder, who: nodes, how: replay, at: 5s, lasts: 60s }
-  - { fault: intruder, who: nodes, how: garbage, at: 5s, lasts: 60s }
-  - { fault: intruder, who: nodes, how: stranger, at: 5s, lasts: 60s }
-  - { fault: intruder, who: nodes, how: mirror, at: 5s, lasts: 60s }
+  - { fault: intruder, who: nodes, how: replay, at: 9s, lasts: 60s }
+  - { fault: intruder, who: nodes, how: garbage, at: 9s, lasts: 60s }
+  - { fault: intruder, who: nodes, how: stranger, at: 9s, lasts: 60s }
+  - { fault: intruder, who: nodes, how: mirror, at: 9s, lasts: 60s }
 expect: { failed: 0, median: 30ms, p99: 500ms, max: 500ms }

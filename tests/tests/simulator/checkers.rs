@@ -156,6 +156,8 @@ fn node_that_gets_all_agents_of_a_dead_node_is_a_violation() {
         faults: [{ fault: crash, who: node-0, at: 40s }]";
     let run = with_hidden_faults(&parse(case), |case| {
         case.faults.push(cut("agents", "node-1,node-2", Span::secs(0), Span::secs(75)));
+        // All agents start at the node that dies.
+        case.faults.push(cut("agents", "node-3", Span::secs(0), Span::secs(38)));
     });
     let detail = expect_violation(run, 14);
     assert!(detail.contains("reconnected to one node"), "{detail}");
