@@ -234,7 +234,8 @@ impl Run {
     pub(crate) fn has_stored_rules(&self, node: &Instance) -> bool {
         let earlier = || {
             let nodes = self.instances.of(Role::Node);
-            nodes.filter(|old| old.member == node.member && old.number < node.number && !old.foreign)
+            nodes
+                .filter(|old| old.member == node.member && old.number < node.number && !old.foreign)
         };
         self.case.shape.disk
             && earlier().any(|old| self.views.ready_at(old).is_some())
