@@ -338,8 +338,7 @@ fn routes(scale: &Scale) -> Routes {
 
 /// Builds the peer list: the owning node and the background nodes.
 fn peers(last: usize, scale: &Scale) -> Peers {
-    let peer =
-        |at: usize| Peer { id: format!("node-{at}"), addr: NODE, standing: PeerHealth::Alive };
+    let peer = |at: usize| Peer { id: format!("node-{at}"), addr: NODE, health: PeerHealth::Alive };
     [last].into_iter().chain(9..9 + scale.nodes).map(|at| (instance_id(at), peer(at))).collect()
 }
 

@@ -8,7 +8,7 @@ use core::net::{Ipv6Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::gossip::{self, NodeId};
 use pico_core::id::InstanceId;
-use pico_core::node::{NodeConfig, SecurityLevel};
+use pico_core::node::{NodeConfig, Trial};
 
 /// How long after its start a single server holds the calls that have no upstream.
 pub const STARTUP_HOLD: Duration = Duration::from_secs(2);
@@ -18,12 +18,11 @@ pub const STARTUP_HOLD: Duration = Duration::from_secs(2);
 /// The number of workers and the memory budget depend on the machine. Here, they are fixed.
 pub fn node_config(gossip: gossip::Settings) -> NodeConfig {
     let mut config = NodeConfig::new(gossip);
-    config.security_level = SecurityLevel::Three;
+    config.trial = Trial::Never;
     config.gossip_port_is_secured = true;
     config.proxy_address = Some((Ipv6Addr::UNSPECIFIED, 8001).into());
     config.is_drain_delay_set = false;
     config.startup_hold = STARTUP_HOLD;
-    config.log_refused_keys = true;
     pico_io::admin::enable_admin_pages(&mut config);
     config
 }

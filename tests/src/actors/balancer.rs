@@ -161,7 +161,7 @@ impl Host for Balancer {
         self.inner.outbox(conn)
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.inner.read_capacity(conn)
     }
 }

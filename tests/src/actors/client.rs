@@ -96,7 +96,7 @@ impl Host for Client {
         }
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         match self {
             Self::Http1(client) => client.read_capacity(conn),
             Self::Http2(client) => client.read_capacity(conn),

@@ -8,7 +8,7 @@ use crate::run::{Run, Tunnel};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::event::{EjectionCause, Event};
+use pico_core::log_event::{EjectionCause, LogEvent};
 use std::collections::BTreeMap;
 
 /// Hosts that do not receive each other's packets for a while, without any error.
@@ -74,11 +74,11 @@ fn excuse(run: &Run, silence: &Silence, call: &Call) -> Option<Excuse> {
         return Some(Excuse::Starting);
     }
     // A silent upstream is preferred to one that has responded with many errors in a row.
-    let ejects = |(at, _, event): &(Instant, _, Event)| {
-        matches!(event, Event::UpstreamEjected { cause: EjectionCause::Errors, .. })
+    let ejects = |(at, _, event): &(Instant, _, LogEvent)| {
+        matches!(event, LogEvent::UpstreamEjected { cause: EjectionCause::Errors, .. })
             && (before..call.began + DELAY_MAX).contains(at)
     };
-    if call.is_lost && run.world.host_events().iter().any(ejects) {
+    if call.is_lost && run.world.log_events().iter().any(ejects) {
         return Some(Excuse::SickService);
     }
     let reaches = |node| match call.entry {

@@ -81,7 +81,7 @@ fn check_node(
         let mut agents = run.instances.of(Role::Agent).map(|agent| agent.member);
         let agent = agents.find(|agent| run.covers(&change.revocations[0], *agent));
         let is_admitted = |(at, worker, event): &(Instant, MachineId, LogEvent)| {
-            matches!(event, LogEvent::RegisteredBy { subject, .. }
+            matches!(event, LogEvent::Registered { subject, .. }
                 if agent.is_some_and(|agent| agent.name() == *subject))
                 && *at > change.at
                 && node.machines.contains(worker)

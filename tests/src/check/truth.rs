@@ -8,7 +8,8 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::id::InstanceId;
-use pico_core::routing::{EndpointId, Routes, Target, Upstream};
+use pico_core::routing::{EndpointId, RouteKey, Routes, Target, Upstream};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares every node's membership list, replicated endpoint logs, routes and records with the
@@ -120,16 +121,21 @@ fn check_routes(run: &Run, one: &Gossiper<'_>) -> Result<(), String> {
 }
 
 /// A list of endpoints, each with its upstreams.
-type Known<'a> = Vec<(&'a EndpointId, &'a [Upstream])>;
+type Known<'a> = Vec<(Cow<'a, EndpointId>, &'a [Upstream])>;
 
 /// Returns all entries of a routing table. `named` lists the endpoints that the caller expects.
 /// Looking those up is much faster than a scan, so the table is scanned only if it also has other
 /// entries.
 fn known<'a>(routes: &'a Routes, named: impl Iterator<Item = &'a EndpointId>) -> Known<'a> {
     let named: BTreeSet<&EndpointId> = named.collect();
-    let found: Known<'_> = named.into_iter().map(|id| (id, routes.get(id))).collect();
+    let look_up =
+        |id: &'a EndpointId| (Cow::Borrowed(id), routes.upstreams(&RouteKey::decode(id.clone())));
+    let found: Known<'_> = named.into_iter().map(look_up).collect();
     let held = found.iter().filter(|(_, upstreams)| !upstreams.is_empty()).count();
-    if held == routes.len() { found } else { routes.iter().collect() }
+    if held == routes.len() {
+        return found;
+    }
+    routes.entries().map(|(key, upstreams)| (key.encode(), upstreams)).collect()
 }
 
 /// Returns the endpoints that have tunnels on this node, each with its weight.
@@ -138,7 +144,7 @@ fn tunnels(known: &Known<'_>) -> BTreeMap<EndpointId, u8> {
     for (endpoint, upstreams) in known {
         let local = upstreams.iter().filter(|upstream| !upstream.place.is_remote()).count();
         if local > 0 {
-            counts.insert((*endpoint).clone(), u32::try_from(local).unwrap_or(u32::MAX));
+            counts.insert(EndpointId::clone(endpoint), u32::try_from(local).unwrap_or(u32::MAX));
         }
     }
     counts.into_iter().map(|(endpoint, count)| (endpoint, weight_of(count))).collect()
@@ -150,7 +156,7 @@ fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, InstanceId), u32> {
     for (endpoint, upstreams) in known {
         for upstream in *upstreams {
             if let Target::Node(instance_id) = upstream.place {
-                held.insert(((*endpoint).clone(), instance_id), upstream.weight);
+                held.insert((EndpointId::clone(endpoint), instance_id), upstream.weight);
             }
         }
     }

@@ -152,9 +152,7 @@ impl Summary {
         let count = |wanted: fn(&LogEvent) -> bool| {
             run.world.log_events().iter().filter(|(_, _, event)| wanted(event)).count()
         };
-        let came = count(|event| {
-            matches!(event, LogEvent::Registered { .. } | LogEvent::RegisteredBy { .. })
-        });
+        let came = count(|event| matches!(event, LogEvent::Registered { .. }));
         let went = count(|event| matches!(event, LogEvent::Unregistered { .. }));
         let alive = run.instances.alive().count();
         let all: usize = Role::ALL.into_iter().map(|role| run.instances.of(role).count()).sum();

@@ -293,12 +293,15 @@ fn link(link: &LinkChange) -> String {
     if parts.is_empty() { "other properties".into() } else { parts.join(", ") }
 }
 
-/// Describes a log event, or returns `None` for an access log entry.
+/// Describes a log event, or returns `None` if explanations omit it.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most events add nothing to the trace")]
 pub fn log_event(event: &LogEvent) -> Option<String> {
     Some(match event {
         LogEvent::Request(_) => return None,
-        LogEvent::Registered { endpoint, .. } => format!("registers an upstream for {endpoint}"),
-        LogEvent::RegisteredBy { endpoint, subject, .. } => {
+        LogEvent::Registered { endpoint, subject, .. } if subject.is_empty() => {
+            format!("registers an upstream for {endpoint}")
+        }
+        LogEvent::Registered { endpoint, subject, .. } => {
             format!("registers an upstream of {subject} for {endpoint}")
         }
         LogEvent::Unregistered { endpoint, reason } => {
@@ -345,8 +348,8 @@ pub fn log_event(event: &LogEvent) -> Option<String> {
         LogEvent::NodeGone { node, why: Departure::Restarted } => {
             format!("detects that {node} restarted")
         }
-        LogEvent::Alone { seed, why } => format!("finds no node at {seed}: {why}"),
-        LogEvent::Deserted => "exits because it found no other node in time".into(),
+        LogEvent::SeedFailed { seed, why } => format!("finds no node at {seed}: {why}"),
+        LogEvent::JoinFailed => "exits because it found no other node in time".into(),
         LogEvent::LinkUp { node, again: false } => format!("opens a link to {node}"),
         LogEvent::LinkUp { node, again: true } => format!("restores its link to {node}"),
         LogEvent::LinkDown { node, why: Some(why) } => {
@@ -361,9 +364,10 @@ pub fn log_event(event: &LogEvent) -> Option<String> {
         LogEvent::TlsFailed { peer, why, .. } => {
             format!("fails the TLS handshake with {peer}: {why}")
         }
-        LogEvent::Namesake { .. } => "exits because of a duplicate node ID".into(),
+        LogEvent::DuplicateNodeId { .. } => "exits because of a duplicate node ID".into(),
         LogEvent::Draining { calls } => format!("starts draining, with {calls} calls in flight"),
         LogEvent::Drained { cut } => format!("finishes draining; {cut} calls were aborted"),
+        _ => return None,
     })
 }
 
@@ -373,6 +377,9 @@ pub(super) fn down(why: DisconnectReason) -> String {
         DisconnectReason::Fault(fault) => fault.to_string(),
         DisconnectReason::Reason(reason) => reason.codes().code.to_owned(),
         DisconnectReason::Status(status) => format!("status {status}"),
+        DisconnectReason::LookupTimeout => "the DNS lookup timed out".into(),
+        DisconnectReason::TlsTimeout => "the TLS handshake timed out".into(),
+        DisconnectReason::HandshakeTimeout => "the WebSocket handshake timed out".into(),
     }
 }
 

@@ -76,8 +76,8 @@ impl Cluster {
             generation,
             id: NodeId::parse(id.as_bytes()).expect("the generated name is valid"),
             addr,
-            notes: Vec::new(),
-            pace: self.timing.clone(),
+            metadata: Vec::new(),
+            timing: self.timing.clone(),
         };
         let location = Location { process, address: Address::Node };
         let make = |seed: &_, now| Peer::new(gossip::Machine::new(now, settings, seed));

@@ -14,30 +14,30 @@ fn message(message: &Message) -> String {
     match message {
         Message::Ping { .. } => "ping".into(),
         Message::Ack { .. } => "ack".into(),
-        Message::Relay { target, .. } => format!("indirect ping of {target:?}"),
+        Message::PingReq { target, .. } => format!("indirect ping of {target:?}"),
         Message::Nack { .. } => "nack".into(),
         Message::Member(member) => format!(
             "{} ({:?}) is {:?}, generation {}, incarnation {}",
             member.id, member.boot, member.state, member.generation, member.incarnation
         ),
-        Message::Standing(update) => format!("{update:?}"),
-        Message::Who(instance) => format!("member query for {instance:?}"),
-        Message::Root(hash) => format!("state hash {hash:x}"),
+        Message::StateUpdate(update) => format!("{update:?}"),
+        Message::MemberRequest(instance) => format!("member query for {instance:?}"),
+        Message::Digest(hash) => format!("state hash {hash:x}"),
         Message::Heads { heads, .. } => format!("positions of {} logs", heads.len()),
         Message::Ops { boot: instance, first, ops } => {
             let last = first.saturating_add(ops.len() as u64).saturating_sub(1);
             format!("ops {first} to {last} of {instance:?}")
         }
-        Message::Want { boot: instance, after } => {
+        Message::OpsRequest { boot: instance, after } => {
             format!("request for the ops of {instance:?} after {after}")
         }
         Message::Behind { boot: instance, head } => {
             format!("ops of {instance:?} truncated, head {head}")
         }
-        Message::PageWant { boot: instance, after: None } => {
+        Message::PageRequest { boot: instance, after: None } => {
             format!("request for the first page of {instance:?}")
         }
-        Message::PageWant { boot: instance, after: Some(key) } => {
+        Message::PageRequest { boot: instance, after: Some(key) } => {
             format!("request for the page of {instance:?} after {key}")
         }
         Message::Page { boot: instance, head, last, entries } => {

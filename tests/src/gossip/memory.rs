@@ -3,7 +3,7 @@
 use super::measure::Names;
 use pico_core::gossip::directory::{Fetch, FetchLimits, Op, Page, Replica, RingLimits, Step};
 use pico_core::id::InstanceId;
-use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
+use pico_core::routing::{EndpointId, RouteChange, RouteKey, Routes, Target};
 use std::fs;
 
 /// Memory used per remote endpoint.
@@ -33,8 +33,8 @@ pub fn memory(nodes: usize, endpoints: usize, names: Names) -> Option<Memory> {
     for (node, replica) in fetched.iter().enumerate() {
         for (endpoint, weight) in replica.iter() {
             let target = Target::Node(InstanceId(node as u64 + 1));
-            let upstream = Upstream { place: target, weight: u32::from(weight) };
-            routes.apply(&Change::Put(endpoint.clone(), upstream));
+            let key = RouteKey::decode(endpoint.clone());
+            routes.update(&RouteChange::insert(key, target, weight.into()));
         }
     }
     let routed = resident()?;

@@ -2,7 +2,7 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use core::net::SocketAddr;
-use pico_core::gossip::{Action, CONSULT_MAX, Input, Machine as Gossip, State, Timing};
+use pico_core::gossip::{Action, Input, Machine as Gossip, SYNC_BYTES_MAX, State, Timing};
 use pico_core::host::{self, Host};
 use pico_core::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side};
 use pico_core::log_event::LogEvent;
@@ -139,7 +139,7 @@ impl Peer {
             }
             Action::Namesake(peer) => {
                 self.log_event(Told::Namesake);
-                self.actions.push_back(host::Action::Note(LogEvent::Namesake { peer }));
+                self.actions.push_back(host::Action::Note(LogEvent::DuplicateNodeId { peer }));
                 self.actions.push_back(host::Action::Done);
             }
             Action::Left => {
@@ -156,7 +156,7 @@ impl Peer {
     fn ask(&mut self, ask: QueryId, to: SocketAddr, bytes: &[u8]) {
         let conn = self.ids.issue();
         self.insert(conn, Role::Requester(ask));
-        self.due.push_back((self.now + Timing::default().consult, conn));
+        self.due.push_back((self.now + Timing::default().sync_timeout, conn));
         self.actions.push_back(host::Action::Dial { conn, to, wire: host::Transport::Cluster });
         self.put(conn, bytes);
     }
@@ -180,7 +180,7 @@ impl Peer {
         sync.inbox.extend_from_slice(bytes);
         let Some((head, rest)) = sync.inbox.split_first_chunk::<4>() else { return };
         let len = u32::from_be_bytes(*head) as usize;
-        assert!(len <= CONSULT_MAX, "a sync message of {len} bytes exceeds the limit");
+        assert!(len <= SYNC_BYTES_MAX, "a sync message of {len} bytes exceeds the limit");
         let Some(body) = rest.get(..len).map(Bytes::copy_from_slice) else { return };
         self.consulted_bytes += wire_bytes(body.len() as u64);
         let role = std::mem::replace(&mut sync.role, Role::Done);
@@ -305,7 +305,7 @@ impl Host for Peer {
         self.conns.get(conn).map(|sync| &sync.outbox)
     }
 
-    fn room(&self, _: ConnId) -> usize {
+    fn read_capacity(&self, _: ConnId) -> usize {
         CAPACITY
     }
 }

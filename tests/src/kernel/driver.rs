@@ -282,8 +282,6 @@ where
         turn.tap_unsent(&self.host);
         let has_changed_ports = turn.change_ports(&mut self.host);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
-        let events = std::iter::from_fn(|| self.host.poll_event());
-        out.host_events.extend(events.map(|event| (now, self.sockets.id, event)));
         let control_plane = (&self.host as &dyn Any).downcast_ref::<ControlPlane>();
         if control_plane.is_some_and(|node| node.snapshot().registry.is_pending) {
             out.last_pending.insert(self.sockets.id, now);

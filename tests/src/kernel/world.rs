@@ -97,8 +97,6 @@ pub(super) struct Shared {
     pub(super) proxy_port_closures: BTreeMap<MachineId, Instant>,
     /// When each control plane last ended a turn without the cluster's objects.
     pub(super) last_pending: BTreeMap<MachineId, Instant>,
-    /// The events that hosts have reported. They are not part of the trace.
-    pub(super) host_events: Vec<(Instant, MachineId, pico_core::event::Event)>,
     /// The endpoint of each public port on which a state machine listens or, if it has ended, listened.
     pub(super) public_ports: BTreeMap<(MachineId, u16, Protocol), EndpointId>,
     /// Whether one attempt in four to open a public port finds it in use.
@@ -156,7 +154,6 @@ impl World {
                 log_events: Vec::new(),
                 proxy_port_closures: BTreeMap::new(),
                 last_pending: BTreeMap::new(),
-                host_events: Vec::new(),
                 public_ports: BTreeMap::new(),
                 has_small_flow_tables: case.shape.udp,
                 flow_decisions: Vec::new(),

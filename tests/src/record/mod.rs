@@ -94,12 +94,8 @@ where
         self.machine.outbox(conn)
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         self.machine.read_capacity(conn)
-    }
-
-    fn poll_event(&mut self) -> Option<pico_core::event::Event> {
-        self.machine.poll_event()
     }
 
     fn notice(&self, notice: pico_core::host::Notice) -> Option<H::Letter> {

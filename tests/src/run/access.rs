@@ -107,7 +107,8 @@ impl Run {
             return;
         }
         let workers = shape.workers;
-        let headers = ProxyProtocol { proxy: shape.proxy_port_reads_header(), upstream: false };
+        let headers =
+            ProxyProtocol { proxy: shape.proxy_port_reads_header(), ..ProxyProtocol::default() };
         let fixed_ports = self.open_fixed_ports(member, &machines[1..]);
         let passthrough = Arc::new(Passthrough::new(config));
         for worker in &machines[1..] {

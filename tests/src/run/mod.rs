@@ -425,7 +425,7 @@ impl Run {
         if self.case.shape.gossip_only {
             return Some(&self.world.host::<Peer>(*machine).gossip);
         }
-        self.world.host::<ControlPlane>(*machine).gossip()
+        Some(self.world.host::<ControlPlane>(*machine).gossip())
     }
 
     /// Returns the agent state machine if this process is an agent.

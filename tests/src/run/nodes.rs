@@ -11,7 +11,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, METADATA_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
-use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, SecurityLevel, Worker};
+use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Trial, Worker};
 
 /// The host name that resolves to all nodes, used when nodes join by DNS.
 pub(super) const NAME: &str = "nodes.pico.test";
@@ -88,7 +88,7 @@ impl Run {
         let mut gossip = self.gossip_settings(member, name, foreign);
         let mut config = match &configured {
             Some(server) => {
-                gossip.pace.catch_up = server.join_timeout;
+                gossip.timing.catch_up = server.join_timeout;
                 server.config.clone()
             }
             None if shape.init => init::server().config.clone(),
@@ -96,7 +96,7 @@ impl Run {
         };
         config.node_id = self.node_name(name);
         config.instance_id = gossip.boot;
-        config.gossip = Some(gossip);
+        config.gossip = gossip;
         config.seeds = self.join(member);
         config.workers = shape.workers;
         config.limits = self.limits();
@@ -186,9 +186,9 @@ impl Run {
             gossip::Settings::new(id, self.instance_id(member), gossip_addr(member), generation);
         settings.cluster = cluster(foreign).into();
         settings.keys = self.keys(foreign);
-        settings.pace.gone = self.case.shape.remembered.0;
+        settings.timing.gone = self.case.shape.remembered.0;
         if self.case.shape.mixed && member.at % 2 == 1 {
-            settings.notes =
+            settings.metadata =
                 vec![(METADATA_PROGRAM, "99.0.0".into()), (200, "yet to be invented".into())];
         }
         settings
@@ -277,7 +277,7 @@ impl Run {
 
 /// Makes a simulated node serve only the endpoints that are protected or declared public.
 pub(crate) const fn close_undeclared_endpoints(config: &mut NodeConfig) {
-    config.security_level = SecurityLevel::Three;
+    config.trial = Trial::Never;
 }
 
 /// Returns a node's gossip address.

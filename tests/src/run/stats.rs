@@ -66,7 +66,7 @@ impl Run {
         let mut nodes: Vec<&Instance> = ours().filter(|instance| instance.is_alive()).collect();
         nodes.sort_by_key(|instance| instance.member);
         let held = |instance: &Instance| {
-            let routes = self.node(instance).map(|node| node.routes().iter());
+            let routes = self.node(instance).map(|node| node.routes().entries());
             let upstreams = routes.into_iter().flatten().flat_map(|(_, upstreams)| upstreams);
             upstreams.filter(|upstream| !upstream.place.is_remote()).count()
         };

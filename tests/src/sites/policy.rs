@@ -6,7 +6,6 @@ use crate::init::DIRECTORY;
 use crate::login;
 use pico_core::Instant;
 use pico_core::endpoints::Rules;
-use pico_core::node::SecurityLevel;
 use pico_io::config::in_memory;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -267,7 +266,7 @@ impl Policy {
         }
         let path = format!("{DIRECTORY}/endpoints.yaml");
         files.push((path.clone().into(), Value::Array(rules).to_string()));
-        in_memory::rules(&path, SecurityLevel::Three, files).expect("the generated file is valid")
+        in_memory::rules(&path, files).expect("the generated file is valid")
     }
 }
 

@@ -7,9 +7,9 @@ use crate::kernel::MachineId;
 use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::event::{Event, ShortcutKind};
 use pico_core::gossip::State;
 use pico_core::id::InstanceId;
+use pico_core::log_event::ShortcutKind;
 use pico_core::log_event::{Departure, LogEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,11 +68,11 @@ fn saw_revival(peer: &Peer) -> bool {
 
 fn log_events(run: &Run, instances: &[&Instance], reached: &mut Reached) {
     let mut dead: BTreeMap<(MachineId, &str), Instant> = BTreeMap::new();
-    let is_splice = |event: &Event| matches!(event, Event::ShortcutOpened { shortcut, .. } if shortcut.kind == ShortcutKind::Spliced);
+    let is_splice = |event: &LogEvent| matches!(event, LogEvent::ShortcutOpened { shortcut, .. } if shortcut.kind == ShortcutKind::Spliced);
     add(
         reached,
         Point::Splice,
-        run.world.host_events().iter().any(|(_, _, event)| is_splice(event)),
+        run.world.log_events().iter().any(|(_, _, event)| is_splice(event)),
     );
     for (at, machine, log_event) in run.world.log_events() {
         if let LogEvent::NodeGone { node, why: Departure::Dead } = log_event {
@@ -86,7 +86,7 @@ fn log_events(run: &Run, instances: &[&Instance], reached: &mut Reached) {
             add(reached, Point::CameBack, instances.iter().any(same));
         }
         add(reached, Point::Unready, matches!(log_event, LogEvent::Joined { complete: false, .. }));
-        add(reached, Point::Namesake, matches!(log_event, LogEvent::Namesake { .. }));
+        add(reached, Point::Namesake, matches!(log_event, LogEvent::DuplicateNodeId { .. }));
     }
 }
 

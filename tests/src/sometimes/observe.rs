@@ -11,7 +11,6 @@ use crate::kernel::MachineId;
 use crate::rules::proxied_address;
 use crate::run::{Instance, Run};
 use core::time::Duration;
-use pico_core::event::Event;
 use pico_core::host::Fault as Failure;
 use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::{Instant, Reason};
@@ -65,8 +64,8 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
     operators(run, reached);
     log_events(run, reached);
     tcp_connections(run, reached);
-    let is_unhealthy = |event: &Event| matches!(event, Event::ServiceUnhealthy { .. });
-    if run.world.host_events().iter().any(|(_, _, event)| is_unhealthy(event)) {
+    let is_unhealthy = |event: &LogEvent| matches!(event, LogEvent::ServiceUnhealthy { .. });
+    if run.world.log_events().iter().any(|(_, _, event)| is_unhealthy(event)) {
         reached.add(Point::Unhealthy);
     }
     cluster::observe(run, reached);
@@ -273,7 +272,10 @@ fn log_events(run: &Run, reached: &mut Reached) {
                     DisconnectReason::Reason(Reason::HeartbeatTimeout) => Some(Point::Silence),
                     DisconnectReason::Fault(_)
                     | DisconnectReason::Reason(_)
-                    | DisconnectReason::Status(_) => None,
+                    | DisconnectReason::Status(_)
+                    | DisconnectReason::LookupTimeout
+                    | DisconnectReason::TlsTimeout
+                    | DisconnectReason::HandshakeTimeout => None,
                 };
                 if let Some(point) = point {
                     down.insert(machine.0, point);

@@ -127,10 +127,8 @@ impl Testbed {
             self.world.listen(address(number), port, workers.clone());
         }
         self.world.bind(address(GOSSIP), machine);
-        if let Some(gossip) = &config.gossip {
-            for machine in workers.into_iter().chain([machine]) {
-                self.world.set_cluster_keys(machine, &gossip.keys, &gossip.cluster);
-            }
+        for machine in workers.into_iter().chain([machine]) {
+            self.world.set_cluster_keys(machine, &config.gossip.keys, &config.gossip.cluster);
         }
         self.add_process(Process { host, machine })
     }

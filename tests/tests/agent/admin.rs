@@ -5,7 +5,7 @@ use pico_core::agent::Message;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::agent::{AdminOptions, AdminPort, Status};
-use pico_core::server::status::{BuildInfo, RenderedPage};
+use pico_core::internal::status::{BuildInfo, RenderedPage};
 use pico_core::{Instant, Machine as _};
 use std::time::Duration;
 

@@ -5,7 +5,6 @@
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
 use pico_core::agent::{ListenerId, Message, Options};
 use pico_core::endpoints::{Authentication, EndpointPattern, PathPattern, Rule};
-use pico_core::event::Event;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
@@ -13,6 +12,7 @@ use pico_core::internal::agent::{HeaderRule, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
 use pico_core::internal::rules::{Key, RuleKeys};
+use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Reason, UnixTime};
@@ -231,7 +231,7 @@ fn link_is_reported_once_and_waits_for_the_public_url() {
         }
         site.rig.pass([&mut site.node], 30);
         let link = |event| {
-            let Event::LinkChanged { url, link, .. } = event else { return None };
+            let LogEvent::LinkChanged { url, link, .. } = event else { return None };
             Some(url + &link.target())
         };
         let links: Vec<_> = site.events().into_iter().filter_map(link).collect();
@@ -376,7 +376,10 @@ fn expiry_closes_websockets_also_after_sleep() {
         assert_eq!(site.ask("GET", LINK, &[]).head.status, 403);
         site.rig.input(Input::Wall(UnixTime::from_unix(START + LIFETIME + 1)));
         let events = site.events();
-        assert_eq!(events.iter().filter(|it| matches!(it, Event::LinkExpired { .. })).count(), 1);
+        assert_eq!(
+            events.iter().filter(|it| matches!(it, LogEvent::LinkExpired { .. })).count(),
+            1
+        );
     }
 }
 

@@ -6,9 +6,9 @@ use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, settings};
 use pico_core::agent::{
     HealthCheck, HealthProbe, HostHeader, ListenerId, Message, Options, Protocol,
 };
-use pico_core::event::{Event, HealthFailure};
 use pico_core::host::{Fault, Host as _, Input, Transport};
 use pico_core::id::ConnId;
+use pico_core::log_event::{Event, HealthFailure};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -46,10 +46,10 @@ fn answer(rig: &mut Rig, node: &mut Node, response: &[u8]) -> bool {
 /// Returns the changes of health since the previous call. `None` stands for "healthy".
 fn changes(rig: &mut Rig) -> Vec<Option<HealthFailure>> {
     let change = |event| {
-        if let Event::ServiceUnhealthy { failure, .. } = event {
+        if let LogEvent::ServiceUnhealthy { failure, .. } = event {
             return Some(failure);
         }
-        assert!(matches!(event, Event::ServiceHealthy { .. }), "{event:?}");
+        assert!(matches!(event, LogEvent::ServiceHealthy { .. }), "{event:?}");
         None
     };
     std::iter::from_fn(|| rig.agent.poll_event()).map(change).collect()
@@ -152,7 +152,7 @@ fn http_listener_stops_checking_mysql() {
         rig.receive(conn, b"\x4a\0\0\0\x0a8.4.0\0");
         rig.wait(INTERVAL * 3);
         let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
-        assert!(rig.dials.is_empty() && matches!(last, Some(Event::HealthCheckStopped { .. })));
+        assert!(rig.dials.is_empty() && matches!(last, Some(LogEvent::HealthCheckStopped { .. })));
     }
 }
 

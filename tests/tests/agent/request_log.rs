@@ -1,9 +1,9 @@
 //! The agent's request log.
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
-use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::id::{ConnId, StreamId};
+use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
@@ -83,7 +83,7 @@ fn full_tunnel_is_logged_with_the_agents_limit() {
         node.call(&mut rig, "GET", &[], true);
         let mut events = std::iter::from_fn(|| rig.agent.poll_event());
         let key = events.find_map(|event| {
-            if let Event::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
+            if let LogEvent::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
         });
         assert_eq!(key, expected);
     }

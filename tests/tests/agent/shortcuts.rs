@@ -3,11 +3,11 @@
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tunnels};
 use pico_core::agent::{ListenerId, Message, Options};
-use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::id::InstanceId;
+use pico_core::internal::status::ShortcutKind;
+use pico_core::log_event::Event;
 use pico_core::rpc::{Input, Reset, StreamEvent};
-use pico_core::server::status::ShortcutKind;
 use pico_core::{Reason, host};
 use std::time::Duration;
 
@@ -186,8 +186,8 @@ fn shortcut_opening_and_closing_are_each_reported_once() {
         rig.pass([&mut holder, &mut first], 70);
         let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();
         let [
-            Event::ShortcutOpened { shortcut: opened, .. },
-            Event::ShortcutClosed { shortcut, reason, .. },
+            LogEvent::ShortcutOpened { shortcut: opened, .. },
+            LogEvent::ShortcutClosed { shortcut, reason, .. },
         ] = &events[..]
         else {
             panic!("{events:?}");

@@ -8,11 +8,11 @@ use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
 use crate::server::kit::public_rule;
 use pico_core::Reason;
 use pico_core::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options, TcpOptions};
-use pico_core::event::Event;
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::internal::agent::ProxyProtocol;
 use pico_core::internal::proxy_protocol::encode_v2;
+use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
@@ -270,7 +270,7 @@ fn mysql_and_ssh_see_at_most_one_health_check() {
         let mut rig = checked(None, false);
         greet(&mut rig, greeting);
         let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
-        assert!(rig.dials.is_empty() && matches!(last, Some(Event::HealthCheckStopped { .. })));
+        assert!(rig.dials.is_empty() && matches!(last, Some(LogEvent::HealthCheckStopped { .. })));
     }
 }
 

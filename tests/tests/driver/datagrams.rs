@@ -123,7 +123,7 @@ impl Host for Echo {
         None
     }
 
-    fn room(&self, _conn: ConnId) -> usize {
+    fn read_capacity(&self, _conn: ConnId) -> usize {
         0
     }
 }

@@ -3,7 +3,7 @@
 use crate::cluster::wait_until_served;
 use crate::tokens::Folder;
 use pico_core::Seed;
-use pico_core::gossip::{Key, seal::Seal};
+use pico_core::gossip::{Key, seal::Cipher};
 use pico_core::id::InstanceId;
 use pico_sim::e2e::{
     Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service, until,
@@ -185,7 +185,7 @@ fn a_reloaded_keys_file_applies_to_gossip_and_links(on: &'static Runtime) {
     // A datagram with the removed key is rejected.
     let ring = Key::parse(ONE).into_iter().collect();
     let mut seal =
-        Seal::new(&ring, "pico", InstanceId(1), &Seed::from_u64(1)).expect("there is a key");
+        Cipher::new(&ring, "pico", InstanceId(1), &Seed::from_u64(1)).expect("there is a key");
     let socket = UdpSocket::bind("127.0.0.1:0").expect("loopback has a free port");
     socket
         .send_to(&seal.seal(InstanceId(0), b"ping"), first.gossip)

@@ -9,7 +9,7 @@
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::seal::{DecryptError, OVERHEAD, Opened, Seal};
+use pico_core::gossip::seal::{Cipher, DecryptError, OVERHEAD, Opened};
 use pico_core::gossip::wire::{self, Envelope, Message, StateUpdate};
 use pico_core::gossip::{
     Action, Input, Key, Keyring, Machine, Member, NodeId, Settings, State, Timing,
@@ -38,7 +38,7 @@ fn holds(case: &str) {
     let datagram: Vec<u8> = lines("<-").flat_map(pairs).collect();
     let mut said = lines("=> ");
     let outcome = said.next().unwrap();
-    let mut seal = Seal::new(&keyring, cluster, me, &Seed::from_u64(1)).unwrap();
+    let mut seal = Cipher::new(&keyring, cluster, me, &Seed::from_u64(1)).unwrap();
     let opened = seal.open(&datagram);
     match outcome {
         "strange" => assert!(matches!(opened, Err(DecryptError::Strange { .. })), "{name}"),
@@ -97,8 +97,8 @@ fn machine(instance: u64, keys: &[u8]) -> Machine {
     Machine::new(NOW, settings, &Seed::from_u64(instance.0))
 }
 
-fn sealer(instance: u64, cluster: &str, key: u8) -> Seal {
-    Seal::new(&keyring(&[key]), cluster, InstanceId(instance), &Seed::from_u64(instance)).unwrap()
+fn sealer(instance: u64, cluster: &str, key: u8) -> Cipher {
+    Cipher::new(&keyring(&[key]), cluster, InstanceId(instance), &Seed::from_u64(instance)).unwrap()
 }
 
 fn inside(from: u64, messages: &[Message]) -> BytesMut {
@@ -210,13 +210,13 @@ fn datagrams_replayed_to_a_restarted_node_change_no_state() {
     let mut other = sealer(2, "pico", 1);
     let said = [
         Message::Member(member(2)),
-        Message::Standing(StateUpdate {
+        Message::StateUpdate(StateUpdate {
             boot: InstanceId(2),
             incarnation: 0,
             state: State::Dead,
             by: InstanceId(2),
         }),
-        Message::Who(InstanceId(2)),
+        Message::MemberRequest(InstanceId(2)),
         Message::Ping { seq: 1, target: InstanceId(0) },
     ];
     let ours = other.seal(InstanceId(1), &inside(2, &said));
@@ -237,7 +237,7 @@ fn datagrams_replayed_to_a_restarted_node_change_no_state() {
     let messages: Vec<Message> = messages.map(Result::unwrap).collect();
     let me = Message::Member(next.me().clone());
     assert_eq!(from, InstanceId(7));
-    assert_eq!(messages, [me, Message::Ack { seq: 1 }, Message::Who(InstanceId(2))]);
+    assert_eq!(messages, [me, Message::Ack { seq: 1 }, Message::MemberRequest(InstanceId(2))]);
     assert_eq!(next.members().count(), 0);
     assert_eq!(hear(&mut next, 2, &anyone), []);
 }
@@ -253,7 +253,7 @@ fn encrypted_datagrams_stay_within_the_size_limit() {
     while node.poll().is_some() {}
     let known = other.seal(InstanceId(1), &inside(2, &[Message::Member(member(2))]));
     hear(&mut node, 2, &known);
-    let want = Message::Want { boot: InstanceId(1), after: 0 };
+    let want = Message::OpsRequest { boot: InstanceId(1), after: 0 };
     let actions = hear(&mut node, 2, &other.seal(InstanceId(1), &inside(2, &[want])));
     let lengths: Vec<usize> = actions
         .iter()

@@ -26,7 +26,7 @@ fn unknown_sender_gets_at_most_one_datagram_and_no_log_data() {
         node.gossip.handle(node.now, Input::Serve { endpoint, upstreams: 1 });
     }
     node.pass(Duration::from_secs(1));
-    let want = Message::Want { boot: ME, after: 0 };
+    let want = Message::OpsRequest { boot: ME, after: 0 };
     let (friend, ping) = (named(2), Message::Ping { seq: 1, target: InstanceId(0) });
     let asked = [vec![ping; 50], vec![want.clone(); 20]].concat();
     let actions = node.hear(&friend, &asked);
@@ -51,7 +51,7 @@ fn expensive_requests_are_answered_at_most_twice_per_packet() {
     let answers = node.actions();
     let Some(Action::Answer { bytes, .. }) = answers.last() else { panic!("{answers:?}") };
     assert!(bytes.len() < 20_000, "{} bytes", bytes.len());
-    let actions = node.hear(&named(2), &vec![Message::Root(1); 100]);
+    let actions = node.hear(&named(2), &vec![Message::Digest(1); 100]);
     assert!(datagrams(&actions) <= 4, "{}", datagrams(&actions));
 }
 
@@ -60,7 +60,7 @@ fn concurrent_indirect_probes_for_other_nodes_are_bounded() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
-    let relay = |seq: u64| Message::Relay { seq, target: InstanceId(9), addr: addr(99) };
+    let relay = |seq: u64| Message::PingReq { seq, target: InstanceId(9), addr: addr(99) };
     let asked: Vec<Message> = (0..60).map(relay).collect();
     let mut pings = 0;
     for _ in 0..3 {
@@ -85,7 +85,7 @@ fn maximum_incarnation_and_generation_still_produce_valid_packets() {
     node.hear(
         &friend,
         &[
-            Message::Standing(suspect),
+            Message::StateUpdate(suspect),
             state_update(&myself, State::Dead),
             Message::Member(namesake),
         ],
@@ -207,7 +207,7 @@ fn forgotten_dead_member_is_told_of_its_death_and_can_refute_it() {
     let hello = [Message::Member(friend.clone()), Message::Ping { seq: 1, target: InstanceId(0) }];
     let said = sent(&node.hear(&friend, &hello), friend.addr);
     let accused = StateUpdate { boot: InstanceId(2), incarnation: 0, state: State::Dead, by: ME };
-    assert!(said.contains(&Message::Standing(accused)), "{said:?}");
+    assert!(said.contains(&Message::StateUpdate(accused)), "{said:?}");
     assert_eq!(node.state(2), None);
     let risen = Member { incarnation: 1, ..friend.clone() };
     node.hear(&friend, &[Message::Member(risen)]);
@@ -224,7 +224,8 @@ fn stale_alive_report_of_a_dead_member_triggers_a_direct_probe() {
     assert_eq!(node.state(3), None);
     let said = sent(&node.pass(Duration::from_secs(1)), three.addr);
     assert!(said.iter().any(|said| matches!(said, Message::Ping { .. })), "{said:?}");
-    let accused = |said: &Message| matches!(said, Message::Standing(s) if s.boot == InstanceId(3));
+    let accused =
+        |said: &Message| matches!(said, Message::StateUpdate(s) if s.boot == InstanceId(3));
     assert!(said.iter().any(accused), "{said:?}");
 }
 
@@ -318,7 +319,7 @@ fn anti_entropy_requests_are_rate_limited() {
     node.hear(&friend, &[Message::Member(friend.clone())]);
     let mut answered = || {
         let heads = |said: &Message| matches!(said, Message::Heads { .. });
-        let root = Message::Root(7);
+        let root = Message::Digest(7);
         let answers = (0..100).map(|_| node.hear(&friend, slice::from_ref(&root)));
         let answers: Vec<_> = answers.map(|actions| sent(&actions, friend.addr)).collect();
         node.pass_among(Duration::from_secs(1), slice::from_ref(&friend));
@@ -327,8 +328,8 @@ fn anti_entropy_requests_are_rate_limited() {
     assert_eq!([answered(), answered()], [32, 32], "replies per second");
     // Of the many `Root` messages in one packet, only those that get a reply count toward the rate
     // limit.
-    node.hear(&friend, &vec![Message::Root(7); 100]);
-    let said = sent(&node.hear(&friend, &[Message::Root(7)]), friend.addr);
+    node.hear(&friend, &vec![Message::Digest(7); 100]);
+    let said = sent(&node.hear(&friend, &[Message::Digest(7)]), friend.addr);
     assert!(said.iter().any(|said| matches!(said, Message::Heads { .. })), "{said:?}");
 }
 
@@ -375,7 +376,7 @@ fn digest_with_maximum_sequence_numbers_fits_into_datagrams() {
         }
         node.actions();
     }
-    let said = sent(&node.hear(&named(1), &[Message::Root(1)]), named(1).addr);
+    let said = sent(&node.hear(&named(1), &[Message::Digest(1)]), named(1).addr);
     let told: usize = said
         .iter()
         .map(|said| match said {

@@ -190,7 +190,7 @@ fn wanted(actions: &[Action]) -> Wanted {
         Action::Consult { ask, to, bytes, .. } => {
             let (_, messages) = wire::open(bytes).unwrap();
             let wants = messages.filter_map(|message| match message.unwrap() {
-                Message::Want { boot: instance, after } => Some((instance, after)),
+                Message::OpsRequest { boot: instance, after } => Some((instance, after)),
                 _ => None,
             });
             Some(((*ask, *to), wants.collect()))
@@ -366,7 +366,7 @@ fn node_stops_requesting_ops_for_a_bogus_log_position() {
         let mut actions = node.hear(&friend, &[ops]);
         actions.extend(node.pass_among(SECOND, &[friend.clone(), liar.clone()]));
         let said = [sent(&actions, friend.addr), sent(&actions, liar.addr)].concat();
-        wanted.push(said.iter().filter(|said| matches!(said, Message::Want { .. })).count());
+        wanted.push(said.iter().filter(|said| matches!(said, Message::OpsRequest { .. })).count());
     }
     assert!(wanted[0] > 0, "the node must request the ops at first");
     assert_eq!(wanted[60..].iter().sum::<usize>(), 0, "{wanted:?}");

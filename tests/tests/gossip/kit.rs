@@ -175,7 +175,7 @@ pub fn datagrams(actions: &[Action]) -> usize {
 
 pub fn state_update(of: &Member, state: State) -> Message {
     let Member { boot: instance, incarnation, .. } = *of;
-    Message::Standing(StateUpdate { boot: instance, incarnation, state, by: instance })
+    Message::StateUpdate(StateUpdate { boot: instance, incarnation, state, by: instance })
 }
 
 /// Builds the message with which a node announces that it has declared `of` dead.

@@ -32,7 +32,7 @@ fn only_a_member_itself_can_announce_its_leave() {
     let mut node = among(&[friend.clone(), other.clone()]);
     let said =
         StateUpdate { boot: other.boot, incarnation: 0, state: State::Left, by: friend.boot };
-    node.hear(&friend, &[Message::Standing(said)]);
+    node.hear(&friend, &[Message::StateUpdate(said)]);
     assert_eq!(node.state(3), Some(State::Alive));
     // The member's own announcement is accepted, even if another node relays it.
     node.hear(&friend, &[state_update(&other, State::Left)]);
@@ -46,7 +46,7 @@ fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
     node.hear_of_death(&named(3), &friend);
     let dead = |incarnation| {
         let (instance, by) = (ME, friend.boot);
-        Message::Standing(StateUpdate { boot: instance, incarnation, state: State::Dead, by })
+        Message::StateUpdate(StateUpdate { boot: instance, incarnation, state: State::Dead, by })
     };
     let ping = Message::Ping { seq: 1, target: ME };
     // The node refutes immediately, and does so again when the claim is outdated, because it
@@ -67,10 +67,10 @@ fn node_repeats_its_refutation_when_a_live_peer_repeats_a_stale_death() {
     let friends = [named(2), named(3)];
     let mut node = among(&friends);
     let stale = StateUpdate { boot: ME, incarnation: 0, state: State::Dead, by: InstanceId(2) };
-    node.hear(&friends[0], &[Message::Standing(stale)]);
+    node.hear(&friends[0], &[Message::StateUpdate(stale)]);
     // The refutation has finished spreading, but the accuser missed it and repeats its claim.
     node.pass_among(Duration::from_mins(1), &friends);
-    node.hear(&friends[0], &[Message::Standing(stale)]);
+    node.hear(&friends[0], &[Message::StateUpdate(stale)]);
     let actions = node.pass(Duration::from_secs(5));
     let lives = |said: &Message| match said {
         Message::Member(member) => member.boot == ME && member.incarnation == 1,
@@ -86,7 +86,7 @@ fn member_that_refutes_a_suspicion_stays_alive() {
     let mut node = among(&friends);
     for accuser in [&one, &other] {
         let said = StateUpdate { by: accuser.boot, ..accusation(&friend) };
-        node.hear(accuser, &[Message::Standing(said)]);
+        node.hear(accuser, &[Message::StateUpdate(said)]);
         assert_eq!(node.state(2), Some(State::Suspect));
     }
     let risen = Member { incarnation: 1, ..friend };
@@ -106,7 +106,7 @@ fn relayed_suspicion_does_not_count_as_an_independent_confirmation() {
         for one in others {
             let said = StateUpdate { by: one.boot, ..accusation(accused) };
             let said =
-                if accuse { Message::Standing(said) } else { Message::Member(suspect.clone()) };
+                if accuse { Message::StateUpdate(said) } else { Message::Member(suspect.clone()) };
             node.hear(one, &[said]);
         }
         node.pass_among(Duration::from_secs(3), others);
@@ -127,20 +127,20 @@ fn suspicion_of_a_dead_or_departed_member_is_corrected_without_a_loop() {
         let agreed = StateUpdate { boot: other.boot, incarnation: 0, state, by };
         let mut answered = |said: Message| state_updates(&node.hear(&friend, &[said]), &friend);
         let suspect = Member { state: State::Suspect, ..other.clone() };
-        for said in [Message::Standing(accusation(&other)), Message::Member(suspect)] {
+        for said in [Message::StateUpdate(accusation(&other)), Message::Member(suspect)] {
             assert_eq!(answered(said), [agreed]);
         }
         // Both nodes now agree, so the exchange of messages ends.
-        assert_eq!(answered(Message::Standing(agreed)), []);
+        assert_eq!(answered(Message::StateUpdate(agreed)), []);
         // A death with a higher incarnation does not revive the member.
         let later = StateUpdate { incarnation: 1, state: State::Dead, ..agreed };
-        answered(Message::Standing(later));
+        answered(Message::StateUpdate(later));
         assert_eq!(node.state(3), Some(state));
         let mut answered = |said: Message| state_updates(&node.hear(&friend, &[said]), &friend);
         // A suspicion with a higher incarnation implies that the member has come back since, so the
         // node does not correct it.
         let risen = StateUpdate { incarnation: 1, ..accusation(&other) };
-        assert_eq!(answered(Message::Standing(risen)), []);
+        assert_eq!(answered(Message::StateUpdate(risen)), []);
     }
 }
 
@@ -151,7 +151,7 @@ fn death_reported_by_a_peer_counts_as_a_refutable_suspicion() {
     let agree = |node: &mut Node, by: &Member| {
         let (instance, state) = (suspect.boot, State::Dead);
         let said = StateUpdate { boot: instance, incarnation: 0, state, by: by.boot };
-        node.hear(by, &[Message::Standing(said)]);
+        node.hear(by, &[Message::StateUpdate(said)]);
     };
     for refuted in [false, true] {
         let mut node = among(&friends);
@@ -190,7 +190,7 @@ fn rumor_of_a_death_is_accepted_only_after_the_member_could_have_refuted_it() {
 /// Returns the member state reports (`StateUpdate`) that were sent to the member `to`.
 fn state_updates(actions: &[Action], to: &Member) -> Vec<StateUpdate> {
     let update = |one| match one {
-        Message::Standing(one) => Some(one),
+        Message::StateUpdate(one) => Some(one),
         _ => None,
     };
     sent(actions, to.addr).into_iter().filter_map(update).collect()
@@ -269,7 +269,7 @@ fn after_a_mass_death(node: &mut Node, friends: &[Member]) -> Vec<(InstanceId, I
             for said in sent(&actions, friend.addr) {
                 match said {
                     Message::Ping { seq, .. } => answers.push(Message::Ack { seq }),
-                    Message::Relay { seq, target, .. } => {
+                    Message::PingReq { seq, target, .. } => {
                         relays.push((friend.boot, target));
                         answers.push(Message::Nack { seq });
                     }
@@ -320,7 +320,7 @@ fn suspicion_timeout_shortened_into_the_past_does_not_affect_local_health() {
     let accuse = |node: &mut Node, by: &Member| {
         let (instance, incarnation, state) = (suspect.boot, 0, State::Suspect);
         let said = StateUpdate { boot: instance, incarnation, state, by: by.boot };
-        node.hear(by, &[Message::Standing(said)]);
+        node.hear(by, &[Message::StateUpdate(said)]);
     };
     accuse(&mut node, &friends[0]);
     node.pass_among(Duration::from_secs(8), &friends);
@@ -343,7 +343,7 @@ fn missing_log_ops_are_requested_again() {
     let heads = vec![Head { boot: friend.boot, incarnation: 0, head: 5 }];
     let mut actions = node.hear(&friend, &[Message::Heads { scope: Scope::Some, heads }]);
     actions.extend(node.pass_among(Duration::from_secs(1), std::slice::from_ref(&friend)));
-    let want = Message::Want { boot: friend.boot, after: 0 };
+    let want = Message::OpsRequest { boot: friend.boot, after: 0 };
     let times = sent(&actions, friend.addr).iter().filter(|said| **said == want).count();
     assert!(times >= 3, "{times} times in a second");
 }
@@ -389,7 +389,7 @@ fn replication_lag_is_reported_until_ops_arrive_or_the_writer_retracts_them() {
     };
     let wants = |actions: &[Action]| {
         let said = friends.iter().flat_map(|friend| sent(actions, friend.addr));
-        said.filter(|said| matches!(said, Message::Want { .. })).count()
+        said.filter(|said| matches!(said, Message::OpsRequest { .. })).count()
     };
     let mut node = among(&friends);
     node.hear(other, &[heads(5)]);
@@ -411,10 +411,10 @@ fn replication_lag_is_reported_until_ops_arrive_or_the_writer_retracts_them() {
     let all = node.pass_among(Duration::from_secs(10), &friends);
     let said = friends.iter().flat_map(|friend| sent(&all, friend.addr));
     let roots = said.filter_map(|said| match said {
-        Message::Root(hash) => Some(hash),
+        Message::Digest(hash) => Some(hash),
         _ => None,
     });
-    let root = Message::Root(roots.last().unwrap());
+    let root = Message::Digest(roots.last().unwrap());
     node.hear(other, std::slice::from_ref(&root));
     assert_eq!(lag(&node), (1, 5));
     node.hear(writer, &[root]);

@@ -94,7 +94,7 @@ fn consultations(actions: &[Action]) -> Vec<(QueryId, InstanceId, InstanceId)> {
         Action::Consult { ask, to, bytes, .. } => {
             let (_, mut messages) = wire::open(bytes).unwrap();
             let instance = messages.find_map(|message| match message.unwrap() {
-                Message::PageWant { boot: instance, .. } => Some(instance),
+                Message::PageRequest { boot: instance, .. } => Some(instance),
                 _ => None,
             })?;
             Some((*ask, *to, instance))

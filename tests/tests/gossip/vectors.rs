@@ -90,15 +90,15 @@ fn show(message: &Message) -> String {
     match message {
         Message::Ping { seq, target } => format!("ping {seq} {:016x}", target.0),
         Message::Ack { seq } => format!("ack {seq}"),
-        Message::Relay { seq, target, addr } => format!("relay {seq} {:016x} {addr}", target.0),
+        Message::PingReq { seq, target, addr } => format!("relay {seq} {:016x} {addr}", target.0),
         Message::Nack { seq } => format!("nack {seq}"),
         Message::Member(member) => show_member(member),
-        Message::Standing(said) => {
+        Message::StateUpdate(said) => {
             let (instance, by, state) = (said.boot.0, said.by.0, word(said.state));
             format!("standing {instance:016x} {} {state} by {by:016x}", said.incarnation)
         }
-        Message::Who(instance) => format!("who {:016x}", instance.0),
-        Message::Root(hash) => format!("root {hash:016x}"),
+        Message::MemberRequest(instance) => format!("who {:016x}", instance.0),
+        Message::Digest(hash) => format!("root {hash:016x}"),
         Message::Heads { scope, heads } => {
             let scope = match scope {
                 Scope::Some => "some",
@@ -113,13 +113,13 @@ fn show(message: &Message) -> String {
         Message::Ops { boot: instance, first, ops } => {
             format!("ops {:016x} from {first}{}", instance.0, list(ops))
         }
-        Message::Want { boot: instance, after } => {
+        Message::OpsRequest { boot: instance, after } => {
             format!("want {:016x} after {after}", instance.0)
         }
         Message::Behind { boot: instance, head } => {
             format!("behind {:016x} head {head}", instance.0)
         }
-        Message::PageWant { boot: instance, after } => {
+        Message::PageRequest { boot: instance, after } => {
             let after = after.as_ref().map_or("-", EndpointId::as_str);
             format!("page-want {:016x} after {after}", instance.0)
         }

@@ -121,7 +121,7 @@ fn state_only_update_of_a_known_member_acts_like_a_full_record() {
             let message = if is_full_record {
                 Message::Member(said.clone())
             } else {
-                Message::Standing(StateUpdate { boot: instance, incarnation, state, by })
+                Message::StateUpdate(StateUpdate { boot: instance, incarnation, state, by })
             };
             // A third party's claim of death counts only as a suspicion of a live member. Without
             // the full record, the claim has no effect on any other member.

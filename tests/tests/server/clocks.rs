@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::{Agent, Cluster};
-use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::internal::history::{Options, WebhookOptions};
+use pico_core::log_event::Event;
 use pico_core::node::DriverRequest;
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ const DAY: i64 = 86_400;
 /// Takes a node's events about clocks, as in `n1 skewed`.
 fn events(cluster: &mut Cluster, node: usize) -> Vec<String> {
     let describe = |event| {
-        if let Event::ClockSkew { node, .. } = event {
+        if let LogEvent::ClockSkew { node, .. } = event {
             return Some(node + " skewed");
         }
-        if let Event::ClockSkewEnded { node, .. } = event { Some(node + " ended") } else { None }
+        if let LogEvent::ClockSkewEnded { node, .. } = event { Some(node + " ended") } else { None }
     };
     std::iter::from_fn(|| cluster.nodes[node].node.poll_event()).filter_map(describe).collect()
 }

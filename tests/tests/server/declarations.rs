@@ -4,9 +4,9 @@
 use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, listener, status, with_storage};
 use crate::server::inherit::{PASSWORD, TOKEN, node};
 use crate::server::kit::{Agent, Cluster, Rig, add_cluster_key, default_config, instance_id, seed};
-use pico_core::event::Restriction;
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::internal::records::Record;
+use pico_core::log_event::Restriction;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -9,10 +9,10 @@ use bytes::BytesMut;
 use pico_core::UnixTime;
 use pico_core::agent::{BearerToken, ListenerId, ListenerOptions, Message as ToAgent, TcpOptions};
 use pico_core::endpoints::{Authentication, EndpointPattern, Rule, Users};
-use pico_core::event::{Event, ListenerAccess};
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::internal::server::ToControlPlane;
+use pico_core::log_event::{Event, ListenerAccess};
 use pico_core::node::{Message, NodeConfig, StoredState};
 use pico_core::routing::PublicUrl;
 use pico_io::config::in_memory;
@@ -159,7 +159,7 @@ impl Deployment {
         );
         let mut logged = Vec::new();
         while let Some(event) = rig.node.poll_event() {
-            if let Event::AudiencesChanged { changes, .. } = event {
+            if let LogEvent::AudiencesChanged { changes, .. } = event {
                 logged.extend(changes);
             }
         }
@@ -283,7 +283,7 @@ impl Process {
             has_moved |= has_ended || !up.is_empty() || !down.is_empty();
         }
         while let Some(event) = self.rig.agent.poll_event() {
-            if let Event::AccessChanged { access, .. } = event {
+            if let LogEvent::AccessChanged { access, .. } = event {
                 self.access = access;
             }
         }

@@ -5,10 +5,10 @@ use crate::server::inherit::{PASSWORD, node, set_file, visit, warns};
 use crate::server::kit::{Agent, Rig};
 use crate::server::management_kit::{managed, ok};
 use crate::server::tcp_tokens::tcp_agent;
-use pico_core::event::Restriction;
 use pico_core::host::Port;
 use pico_core::internal::agent::AccessReport;
 use pico_core::log_event::LogEvent;
+use pico_core::log_event::Restriction;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -223,7 +223,7 @@ fn duplicate_node_id_does_not_abort_a_drain() {
     meet(&mut rig, 7, "n0", there);
     acknowledge(&mut rig, 7, there);
     let told = |event: &pico_core::log_event::LogEvent| {
-        matches!(event, pico_core::log_event::LogEvent::Namesake { .. })
+        matches!(event, pico_core::log_event::LogEvent::DuplicateNodeId { .. })
     };
     assert!(rig.log_events.iter().any(told), "{:?}", rig.log_events);
     rig.pass(Duration::from_secs(10));

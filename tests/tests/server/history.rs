@@ -3,13 +3,13 @@
 
 use crate::server::history_kit::{Net, START_MS, agent, column, id, story};
 use data_encoding::HEXLOWER;
-use pico_core::event::{AgentState, Event};
 use pico_core::head::Fields;
 use pico_core::internal::history::{
     Agent, AgentFilter, AgentReport, Cause, Input, Observation, OfflineFilter, Options, Outage,
     PeerState, TokenValidity, TunnelChange, UnattributedFailure, Window,
 };
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record};
+use pico_core::log_event::{AgentState, Event};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, UnixTime};
 use pico_sim::table;
@@ -374,7 +374,7 @@ fn token_subject_that_fills_the_history_evicts_only_its_own_oldest_offline_endpo
         assert!(net.nodes[node].records.values().filter(is_held).count() < 70);
     }
     assert_eq!(net.offline(0), net.offline(1));
-    assert!(matches!(net.events[..], [Event::HistoryFull { .. }, ..]), "{:?}", net.events);
+    assert!(matches!(net.events[..], [LogEvent::HistoryFull { .. }, ..]), "{:?}", net.events);
 }
 
 #[test]

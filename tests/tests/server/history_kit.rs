@@ -30,7 +30,7 @@ pub(crate) struct Net {
     pub(crate) preview_outcome: Option<Outcome>,
     /// The number of writes to the records of endpoints.
     pub(crate) writes: usize,
-    pub(crate) events: Vec<pico_core::event::Event>,
+    pub(crate) events: Vec<pico_core::log_event::Event>,
     tunnels: BTreeMap<(String, Target), usize>,
     ids: ConnIds,
 }

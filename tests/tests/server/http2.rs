@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::{Agent, At, Rig};
-use pico_core::event::Event;
 use pico_core::head::RequestHead;
 use pico_core::host::{Host as _, Port};
 use pico_core::http2::PREFACE;
+use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
 use std::time::Duration;
@@ -125,7 +125,7 @@ fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
     let (mut rig, _agent, client) = connect();
     let events = |rig: &mut Rig| -> Vec<(Option<String>, u64)> {
         let malformed = |event| {
-            let Event::MalformedRequest { header, suppressed, .. } = event else {
+            let LogEvent::MalformedRequest { header, suppressed, .. } = event else {
                 panic!("{event:?}")
             };
             (header, suppressed)

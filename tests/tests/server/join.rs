@@ -38,8 +38,9 @@ fn has_contacted(rig: &Rig, seed: SocketAddr) -> bool {
 
 /// Takes the node's log events, and returns the seeds that have failed, with the reasons.
 fn take_failures(rig: &mut Rig) -> Vec<(String, JoinError)> {
-    let failure =
-        |event| if let LogEvent::Alone { seed, why } = event { Some((seed, why)) } else { None };
+    let failure = |event| {
+        if let LogEvent::SeedFailed { seed, why } = event { Some((seed, why)) } else { None }
+    };
     rig.log_events.drain(..).filter_map(failure).collect()
 }
 
@@ -194,7 +195,7 @@ fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
         let mut rig = start(&["name"], abort);
         rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
         rig.pass(Timing::default().catch_up);
-        assert_eq!(rig.log_events.contains(&LogEvent::Deserted), abort);
+        assert_eq!(rig.log_events.contains(&LogEvent::JoinFailed), abort);
         let is_joined = |event: &LogEvent| matches!(event, LogEvent::Joined { .. });
         assert!(!rig.log_events.iter().any(is_joined), "the node lacks its cluster's rules");
         assert_eq!(rig.is_done(), abort);

@@ -3,8 +3,8 @@
 use crate::server::isolation::joining;
 use crate::server::kit::{Agent, Cluster, address, gossip_settings, seed};
 use crate::server::problems::lines;
-use pico_core::event::Event;
 use pico_core::host::{Fault, Host as _};
+use pico_core::log_event::Event;
 use pico_sim::defaults;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -184,7 +184,7 @@ fn start_namesake(cluster: &mut Cluster) {
 fn takeovers(cluster: &mut Cluster, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
     let mut found = Vec::new();
     while let Some(event) = cluster.nodes[node].node.poll_event() {
-        if let Event::NodeIdTakenOver { previous, successor, .. } = event {
+        if let LogEvent::NodeIdTakenOver { previous, successor, .. } = event {
             found.push([previous, successor]);
         }
     }

@@ -8,10 +8,10 @@ use crate::server::kit::admin::get;
 use crate::server::kit::{Agent, Cluster, Rig};
 use crate::server::problems::{lines, problems};
 use pico_core::Limits;
-use pico_core::event::Event;
 use pico_core::host::{Host as _, Input, Notice, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::ResourceLimit;
+use pico_core::log_event::Event;
 use pico_core::quotas::{Quota, Quotas};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn limited(limits: Limits) -> Rig {
 pub(crate) fn logged(rig: &mut Rig) -> Vec<&'static str> {
     let events = rig.workers.iter_mut().flat_map(|it| std::iter::from_fn(|| it.poll_event()));
     let key = |event| {
-        if let Event::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
+        if let LogEvent::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
     };
     events.filter_map(key).collect()
 }

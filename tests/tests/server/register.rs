@@ -6,8 +6,8 @@ use crate::server::kit::{Agent, Rig};
 use bytes::BytesMut;
 use pico_core::Machine as _;
 use pico_core::host::{Input, Port};
+use pico_core::internal::counters::Counters;
 use pico_core::node::NodeConfig;
-use pico_core::server::Counters;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 

@@ -3,12 +3,12 @@
 
 use crate::server::kit::{At, Rig, default_config};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
-use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
 use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
+use pico_core::log_event::Event;
 use pico_core::node::{ControlPlane, Message};
 use pico_core::{Instant, Machine as _, UnixTime};
 use serde_json::{Value, json};
@@ -90,7 +90,7 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
         changes(&feed(&mut node, Input::Wall(UnixTime::from_unix(1)))).len(),
         REVOCATIONS_MAX
     );
-    assert!(matches!(node.poll_event(), Some(Event::RevocationsNearlyFull { .. })));
+    assert!(matches!(node.poll_event(), Some(LogEvent::RevocationsNearlyFull { .. })));
     assert_eq!(node.poll_event(), None);
     let refused = feed(&mut node, request(subject("a", 99)));
     let [Message::Worker(ToWorker::AdminResponse(_, response))] = &refused[..] else {

@@ -6,14 +6,14 @@
 
 use crate::server::kit::stream_events::{GET, POST, called, status};
 use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id, route_key};
-use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToControlPlane, ToWorker};
+use pico_core::internal::status::ShortcutKind;
+use pico_core::log_event::Event;
 use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
-use pico_core::server::status::ShortcutKind;
 use pico_core::{Limits, Reason, rpc};
 use pico_sim::table;
 use std::time::Duration;
@@ -202,7 +202,7 @@ fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
     ] {
         let (mut c, _) = cluster();
         let agent = shortcut(&mut c, node);
-        let [Event::ShortcutOpened { shortcut: opened, .. }] = &events(&mut c)[..] else {
+        let [LogEvent::ShortcutOpened { shortcut: opened, .. }] = &events(&mut c)[..] else {
             panic!("expected one event");
         };
         assert_eq!((opened.endpoint.as_str(), &*opened.node, opened.kind), ("a", "n1", kind));
@@ -212,7 +212,7 @@ fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
         } else {
             c.cut(0);
         }
-        let [Event::ShortcutClosed { shortcut, reason, .. }] = &events(&mut c)[..] else {
+        let [LogEvent::ShortcutClosed { shortcut, reason, .. }] = &events(&mut c)[..] else {
             panic!("expected one event");
         };
         assert_eq!((shortcut, *reason), (opened, why));

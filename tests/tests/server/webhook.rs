@@ -4,10 +4,10 @@
 use crate::server::history_kit::{Net, START_MS, agent, id, instance_id};
 use pico_core::UnixTime;
 use pico_core::auth::EndpointPattern;
-use pico_core::event::Event;
 use pico_core::internal::history::{
     Agent, Cause, Deletion, Input, Options, Outcome, PeerState, WebhookOptions,
 };
+use pico_core::log_event::Event;
 use pico_core::rpc::Identity;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -181,7 +181,7 @@ fn an_event_is_retried_with_backoff_before_the_next_one_and_is_abandoned_after_a
     assert_eq!(gaps, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
     assert!(net.attempts.iter().all(|(.., delivery)| *delivery == net.attempts[0].2));
     net.pass(2_000);
-    assert!(matches!(net.events[..], [Event::WebhookAbandoned { .. }]), "{:?}", net.events);
+    assert!(matches!(net.events[..], [LogEvent::WebhookAbandoned { .. }]), "{:?}", net.events);
     net.outcome = Outcome::Accepted;
     net.attempts.clear();
     net.pass(1_000);

@@ -1,8 +1,8 @@
 //! Draining and rebalancing with many agents.
 
 use core::time::Duration;
-use pico_core::event::{Event, StrandedCause};
 use pico_core::log_event::LogEvent;
+use pico_core::log_event::{Event, StrandedCause};
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
@@ -32,8 +32,8 @@ fn drain(who: &str, settings: &[&str], fault: Option<Fault>) -> (u64, Option<Str
     let run = until_heal(case);
     let node = run.instances.of(Role::Node).next().expect("the case has a node");
     let took = node.ended.zip(node.stop_requested).map_or(Duration::MAX, |(end, stop)| end - stop);
-    let cause = run.world.host_events().iter().find_map(|(_, _, event)| {
-        if let Event::AgentsStranded { cause, .. } = event { Some(*cause) } else { None }
+    let cause = run.world.log_events().iter().find_map(|(_, _, event)| {
+        if let LogEvent::AgentsStranded { cause, .. } = event { Some(*cause) } else { None }
     });
     (took.as_secs(), cause)
 }
@@ -41,9 +41,9 @@ fn drain(who: &str, settings: &[&str], fault: Option<Fault>) -> (u64, Option<Str
 #[test]
 fn draining_node_waits_for_a_slow_fleet() {
     let run = until_heal(scenario("slow-fleet", &[]));
-    let mut events = run.world.host_events().iter().map(|(_, _, event)| event);
-    assert!(events.any(|event| matches!(event, Event::AwaitingAgents { endpoints: 24, .. })));
-    assert!(events.any(|event| matches!(event, Event::AgentsMoved { endpoints: 24, .. })));
+    let mut events = run.world.log_events().iter().map(|(_, _, event)| event);
+    assert!(events.any(|event| matches!(event, LogEvent::AwaitingAgents { endpoints: 24, .. })));
+    assert!(events.any(|event| matches!(event, LogEvent::AgentsMoved { endpoints: 24, .. })));
 }
 
 #[test]
@@ -61,8 +61,8 @@ fn draining_node_asks_a_large_fleet_to_move_gradually() {
         .filter(|(_, _, log_event)| matches!(log_event, LogEvent::Moving { .. }));
     let times: Vec<_> = moves.map(|(at, ..)| *at).collect();
     assert!(times[times.len() - 1] - times[0] >= Duration::from_millis(500), "{times:?}");
-    let mut events = run.world.host_events().iter();
-    assert!(events.any(|(_, _, event)| matches!(event, Event::AgentsMoved { .. })));
+    let mut events = run.world.log_events().iter();
+    assert!(events.any(|(_, _, event)| matches!(event, LogEvent::AgentsMoved { .. })));
 }
 
 #[test]

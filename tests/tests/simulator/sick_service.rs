@@ -3,7 +3,7 @@
 use crate::simulator::kit::{complete, records};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::event::Event;
+use pico_core::log_event::Event;
 use pico_sim::actors::{Outcome, Record};
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
@@ -77,9 +77,9 @@ fn no_request_goes_to_an_unhealthy_service_while_another_is_healthy() {
     let is_sick = |record: &Record| matches!(record.outcome, Outcome::Error { status: 503, .. });
     assert_eq!(percent(&run, 88..94, is_sick), 100);
     assert_eq!(percent(&run, 96..105, failed), 0);
-    let events = run.world.host_events().iter();
+    let events = run.world.log_events().iter();
     let reasons = events.filter_map(|(_, _, event)| {
-        let Event::ServiceUnhealthy { failure, .. } = event else { return None };
+        let LogEvent::ServiceUnhealthy { failure, .. } = event else { return None };
         Some(failure.to_string())
     });
     let (sick, crashed) = ("HTTP status 503", "connection refused");

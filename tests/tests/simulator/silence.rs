@@ -5,7 +5,7 @@ use crate::simulator::kit::{
 };
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::event::Event;
+use pico_core::log_event::Event;
 use pico_sim::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
 use pico_sim::effort;
 use pico_sim::run::Run;
@@ -25,9 +25,9 @@ fn cut(from: &str, to: &str, both: bool) -> Fault {
 }
 
 fn silences(run: &Run) -> usize {
-    let events = run.world.host_events().iter();
+    let events = run.world.log_events().iter();
     events
-        .filter(|(_, _, event)| matches!(event, Event::SilenceChanged { is_silent: true, .. }))
+        .filter(|(_, _, event)| matches!(event, LogEvent::SilenceChanged { is_silent: true, .. }))
         .count()
 }
 

@@ -27,7 +27,7 @@ impl End {
         let mut transports = TransportFactory::of(&keys, case.word("cluster"), seed);
         let transport = match role {
             "dialler" => transports.dialled(host::Transport::Cluster),
-            _ => transports.accepted(Port::Gossip),
+            _ => transports.default_transport(Port::Gossip),
         };
         let Transport::Noise(noise) = transport else { panic!("expected a Noise transport") };
         Self { noise: *noise, opened: false }

@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn previous_address_is_vacated_until_a_node_is_found_there() {
-        let settings = member_config().gossip.unwrap();
+        let settings = member_config().gossip;
         let first = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1)).me().clone();
         let moved = Member { addr: address(2), ..first.clone() };
         let mut records = empty_records();

@@ -146,7 +146,7 @@ mod tests {
     fn node_count_omits_leaving_nodes_and_is_capped() {
         let mut two = peers([1, 2]);
         assert_eq!(node_count(&two), 3);
-        two.first_entry().unwrap().get_mut().standing = PeerHealth::Leaving;
+        two.first_entry().unwrap().get_mut().health = PeerHealth::Leaving;
         assert_eq!(node_count(&two), 2);
         assert_eq!(node_count(&peers(1..100)), PER_LISTENER_MAX);
     }

@@ -4,7 +4,7 @@ use crate::choices::Choices;
 use crate::laws::gossip::draw_packet;
 use bytes::BytesMut;
 use pico_core::Seed;
-use pico_core::gossip::seal::{DecryptError, OVERHEAD, Opened, Seal};
+use pico_core::gossip::seal::{Cipher, DecryptError, OVERHEAD, Opened};
 use pico_core::gossip::wire::{self, Message};
 use pico_core::gossip::{Key, Keyring};
 use pico_core::id::InstanceId;
@@ -22,7 +22,7 @@ pub(super) fn sealed(data: &[u8]) {
     let mut choices = Choices::new(data);
     let keyring: Keyring = [Key::new([7; 32])].into_iter().collect();
     let seal =
-        |instance| Seal::new(&keyring, "pico", InstanceId(instance), &Seed::from_u64(instance));
+        |instance| Cipher::new(&keyring, "pico", InstanceId(instance), &Seed::from_u64(instance));
     let (mut one, mut two) =
         (seal(1).expect("the ring has a key"), seal(2).expect("the ring has a key"));
     assert!(two.open(data).is_err(), "arbitrary bytes were decrypted");

@@ -74,7 +74,7 @@ impl Outcome {
                 Ok(Some(Event::Open | Event::Negotiated(_))) => self.open = true,
                 Ok(Some(Event::Bytes(bytes))) => self.bytes.extend_from_slice(&bytes),
                 Ok(Some(Event::End)) => self.ended = true,
-                Ok(Some(event @ (Event::Plain(_) | Event::Truncated | Event::Expiring))) => {
+                Ok(Some(event @ (Event::Truncated | Event::Expiring))) => {
                     panic!("unexpected {event:?}")
                 }
                 Ok(None) => break,

@@ -34,7 +34,7 @@ pub(super) fn play(data: &[u8]) {
     let keys_match = others.contains(&mine[0]) && name == "pico";
     let mut ends = [
         End::new(transports(mine, "pico", 1).dialled(host::Transport::Cluster)),
-        End::new(transports(others, name, 2).accepted(Port::Gossip)),
+        End::new(transports(others, name, 2).default_transport(Port::Gossip)),
     ];
     let altered = run_script(&mut choices, &mut ends);
     let [dialler, acceptor] = &ends;
@@ -203,7 +203,7 @@ impl End {
                     self.ended = true;
                 }
                 Ok(Some(Event::Negotiated(_))) => assert!(self.open && self.got.is_empty()),
-                Ok(Some(event @ (Event::Plain(_) | Event::Truncated | Event::Expiring))) => {
+                Ok(Some(event @ (Event::Truncated | Event::Expiring))) => {
                     panic!("unexpected {event:?}")
                 }
                 Ok(None) => return,

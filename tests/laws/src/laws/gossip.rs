@@ -10,8 +10,8 @@ use core::time::Duration;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Envelope, Head, Message, Scope, StateUpdate};
 use pico_core::gossip::{
-    Action, CONSULT_MAX, CollectionSizes, GENERATION_MAX, Input, Keyring, Machine, Member, NodeId,
-    Settings, State, Timing,
+    Action, CollectionSizes, GENERATION_MAX, Input, Keyring, Machine, Member, NodeId,
+    SYNC_BYTES_MAX, Settings, State, Timing,
 };
 use pico_core::host::DATAGRAM_MAX;
 use pico_core::id::{InstanceId, QueryId};
@@ -92,7 +92,7 @@ pub fn draw_message(choices: &mut Choices) -> Message {
         0..=4 => Message::Member(draw_member(choices, instance)),
         5..=7 => {
             let (incarnation, state) = (draw_number(choices), *choices.pick(&State::ALL));
-            Message::Standing(StateUpdate {
+            Message::StateUpdate(StateUpdate {
                 boot: instance,
                 incarnation,
                 state,
@@ -101,12 +101,14 @@ pub fn draw_message(choices: &mut Choices) -> Message {
         }
         8 => Message::Ping { seq: draw_number(choices), target: instance },
         9 => Message::Ack { seq: draw_number(choices) },
-        10 => {
-            Message::Relay { seq: draw_number(choices), target: instance, addr: draw_addr(choices) }
-        }
+        10 => Message::PingReq {
+            seq: draw_number(choices),
+            target: instance,
+            addr: draw_addr(choices),
+        },
         11 => Message::Nack { seq: draw_number(choices) },
-        12 => Message::Who(instance),
-        13 => Message::Root(draw_number(choices)),
+        12 => Message::MemberRequest(instance),
+        13 => Message::Digest(draw_number(choices)),
         14 | 15 => {
             let scope = *choices.pick(&[Scope::Some, Scope::All, Scope::Latest]);
             let head = |choices: &mut Choices| Head {
@@ -121,12 +123,12 @@ pub fn draw_message(choices: &mut Choices) -> Message {
             Message::Ops { boot: instance, first: draw_number(choices), ops: draw_ops(choices) }
         }
         18 => match choices.below(3) {
-            0 => Message::Want { boot: instance, after: draw_number(choices) },
+            0 => Message::OpsRequest { boot: instance, after: draw_number(choices) },
             1 => Message::Behind { boot: instance, head: draw_number(choices) },
             _ => {
                 let name = draw_name(choices);
                 let after = choices.chance(1, 2).then(|| name.parse().expect("a valid name"));
-                Message::PageWant { boot: instance, after }
+                Message::PageRequest { boot: instance, after }
             }
         },
         _ => {
@@ -204,7 +206,7 @@ fn draw_member(choices: &mut Choices, instance: InstanceId) -> Member {
         addr: draw_addr(choices),
         versions: (1, 1),
         id: NodeId::parse(id.as_bytes()).expect("a valid name"),
-        notes: metadata.collect(),
+        metadata: metadata.collect(),
     }
 }
 
@@ -229,8 +231,8 @@ impl Gossip {
             generation: GENERATION,
             id: NodeId::parse(b"me").expect("a valid name"),
             addr: addr(0),
-            notes: Vec::new(),
-            pace: Timing::default(),
+            metadata: Vec::new(),
+            timing: Timing::default(),
         };
         let seed = Seed::from_u64(u64::from(choices.byte()));
         (Self::default(), Machine::new(now, settings, &seed))
@@ -359,14 +361,14 @@ impl Subject for Gossip {
                 }
             }
             Action::Consult { ask, to, bytes, .. } => {
-                drop(Self::read(&bytes, CONSULT_MAX));
+                drop(Self::read(&bytes, SYNC_BYTES_MAX));
                 self.consults.push_back((ask, to));
             }
             Action::Answer { ask, bytes } => {
                 let at = self.asked.iter().position(|asked| *asked == ask);
                 self.asked.remove(at.expect("an unknown or duplicate sync response"));
                 if !bytes.is_empty() {
-                    drop(Self::read(&bytes, CONSULT_MAX));
+                    drop(Self::read(&bytes, SYNC_BYTES_MAX));
                 }
             }
             Action::Member { member, before } => self.record_member(&member, before),

@@ -9,7 +9,6 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
 use http::Method;
-use pico_core::auth::{Revocation, Revoked};
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
 use pico_core::gossip::{self, NodeId};
@@ -18,10 +17,10 @@ use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Po
 use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::records::{Page, Push, Request};
 use pico_core::internal::revocations::Index;
+use pico_core::internal::server::CallId;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, DriverRequest, Message};
 use pico_core::routing::{EndpointId, RouteChange, RouteKey, Routes, Target, Upstream};
-use pico_core::server::CallId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -275,7 +274,7 @@ impl Subject for Node {
             Step::Dialed(there) => self.dialed(*there),
             Step::Answer(which, reply, other, messages) => {
                 self.consult(*which).map(|(conn, to)| {
-                    let mut known = machine.gossip().into_iter().flat_map(gossip::Machine::members);
+                    let mut known = machine.gossip().members();
                     let own = known.find(|member| member.addr == to).map(|member| member.boot);
                     let from = other.or(own).unwrap_or(InstanceId(2));
                     Event::Bytes(conn, response(*reply, &packet(from, messages)))
@@ -357,7 +356,10 @@ impl Subject for Node {
     }
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
-        let Some(gossip) = machine.gossip().filter(|_| !self.over) else { return Ok(()) };
+        if self.over {
+            return Ok(());
+        }
+        let gossip = machine.gossip();
         if let Some((what, count)) = gossip.held().beyond(&MOST) {
             return Err(format!("too many {what}: {count}"));
         }
@@ -384,12 +386,8 @@ impl Subject for Node {
         for instance in live {
             for (endpoint, weight) in gossip.directory(instance).into_iter().flat_map(Replica::iter)
             {
-                if let Some(revocation) = Revocation::read(endpoint) {
-                    if revocation.of != Revoked::Tunnels
-                        && !self.revoked.all().contains(&revocation)
-                    {
-                        return Err(format!("the verifier did not receive {revocation:?}"));
-                    }
+                // Nodes of 0.1.6 publish revocations, which are no routes.
+                if endpoint.as_str().starts_with("~.") {
                     continue;
                 }
                 expected.insert((endpoint.clone(), Some(instance)), u32::from(weight));

@@ -5,9 +5,11 @@ use crate::choices::Choices;
 use pico_core::Reason;
 use pico_core::internal::admin::{Caller, Job, Operation, Request, Response, StatusQuery};
 use pico_core::internal::server::ToWorker;
+use pico_core::internal::status::GossipStatus;
 use pico_core::internal::status::StatusReport;
+use pico_core::internal::status::{Format, Listing, Metrics, NodeStatus, Paging, Query};
 use pico_core::node::Worker as Machine;
-use pico_core::server::status::{Format, Listing, Metrics, NodeStatus, Paging, Query};
+use pico_core::{Instant, Seed, gossip};
 use std::sync::Arc;
 
 /// The control plane's reaction to a request.
@@ -46,7 +48,7 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
                 draining: false,
                 endpoints: 1,
                 endpoints_here: 1,
-                gossip: None,
+                gossip: gossip_status(),
             };
             let metrics = Metrics { about, tally: counters, workers: 4, silent, numbers };
             report(StatusReport::Metrics(
@@ -129,3 +131,16 @@ pub(super) const STATUS_REQUESTS: [&[u8]; 10] = [
     b"GET /pico/v1/status/tunnels HTTP/1.1\r\nHost: localhost\r\n\r\n",
     b"GET /pico/v1/status/nodes?node=n2 HTTP/1.1\r\nHost: localhost\r\n\r\n",
 ];
+
+fn gossip_status() -> GossipStatus {
+    let settings = crate::defaults::single_server().gossip;
+    let gossip = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
+    GossipStatus {
+        cluster: gossip.cluster().into(),
+        me: gossip.me().clone(),
+        counts: gossip.counts(),
+        states: gossip::State::ALL.map(|state| (state, 0)),
+        health: gossip.health(),
+        lag: gossip.lag(),
+    }
+}

@@ -9,7 +9,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use core::fmt::{self, Debug};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::seal::{DecryptError, SEALED, Seal};
+use pico_core::gossip::seal::{Cipher, DecryptError, SEALED};
 use pico_core::gossip::wire::{self, Envelope};
 use pico_core::gossip::{Action, Input, Key, Keyring, Machine};
 use pico_core::host::DATAGRAM_MAX;
@@ -22,7 +22,7 @@ pub struct Sealed {
     gossip: Gossip,
     /// The encryption state of each simulated sender, including senders with a different key or
     /// cluster name.
-    seals: BTreeMap<(InstanceId, Sender), Seal>,
+    seals: BTreeMap<(InstanceId, Sender), Cipher>,
     recipients: Recipients,
     /// The datagrams delivered so far, kept for replays.
     sent: Vec<Bytes>,
@@ -60,7 +60,7 @@ pub(super) fn keyring() -> Keyring {
     [Key::new([1; 32]), Key::new([2; 32])].into_iter().collect()
 }
 
-fn seal(instance: InstanceId, sender: Sender) -> Seal {
+fn seal(instance: InstanceId, sender: Sender) -> Cipher {
     let (keys, cluster) = match sender {
         Sender::Member if instance.0.is_multiple_of(2) => ([2; 32], CLUSTER),
         Sender::Member => ([1; 32], CLUSTER),
@@ -68,7 +68,8 @@ fn seal(instance: InstanceId, sender: Sender) -> Seal {
         Sender::OtherCluster => ([1; 32], "another"),
     };
     let keyring: Keyring = [Key::new(keys)].into_iter().collect();
-    Seal::new(&keyring, cluster, instance, &Seed::from_u64(instance.0)).expect("the ring has a key")
+    Cipher::new(&keyring, cluster, instance, &Seed::from_u64(instance.0))
+        .expect("the ring has a key")
 }
 
 impl Sealed {
@@ -110,7 +111,7 @@ impl Sealed {
 
 /// Decrypts the node's datagrams by trying each simulated peer as the recipient.
 struct Recipients {
-    seals: Vec<Seal>,
+    seals: Vec<Cipher>,
     /// For each address, the index of the peer that decrypted the last datagram sent there. That
     /// peer is tried first for the next datagram.
     last: BTreeMap<SocketAddr, usize>,
@@ -119,7 +120,7 @@ struct Recipients {
 impl Recipients {
     fn new() -> Self {
         let seal =
-            |instance| Seal::new(&keyring(), CLUSTER, InstanceId(instance), &Seed::from_u64(9));
+            |instance| Cipher::new(&keyring(), CLUSTER, InstanceId(instance), &Seed::from_u64(9));
         let seals = INSTANCES.map(|instance| seal(instance).expect("the ring has keys")).into();
         Self { seals, last: BTreeMap::new() }
     }

@@ -17,12 +17,12 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::revocations::{Change, Update};
+use pico_core::internal::server::CallId;
 use pico_core::internal::server::{PendingCall, ToControlPlane, ToVerifier, ToWorker};
 use pico_core::internal::{self, Principal, admin};
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
 use pico_core::routing::{self, Peer, PeerHealth, Peers, RouteChange, RouteKey, Routes, Target};
 use pico_core::rpc::{Role, StreamEvent};
-use pico_core::server::CallId;
 use pico_core::{Instant, Limits, Outbox, Reason, Seed, gossip};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -310,7 +310,7 @@ impl Subject for Worker {
             }
             Step::Dialed(node) => self.dialed(*node),
             Step::Peers(some) => {
-                let peer = Peer { id: "n2".into(), addr: ADDRESS, standing: PeerHealth::Alive };
+                let peer = Peer { id: "n2".into(), addr: ADDRESS, health: PeerHealth::Alive };
                 let peers: Peers = some.then_some((NODE, peer)).into_iter().collect();
                 Some(Self::message(ToWorker::Peers(Arc::new(peers))))
             }

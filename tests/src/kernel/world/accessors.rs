@@ -103,11 +103,6 @@ impl World {
         self.out.last_pending.get(&machine).copied()
     }
 
-    /// Returns the events that hosts have reported through `Host::poll_event`.
-    pub fn host_events(&self) -> &[(Instant, MachineId, pico_core::event::Event)] {
-        &self.out.host_events
-    }
-
     /// Iterates over the public ports of a state machine, with their protocols and endpoints.
     pub fn public_ports(&self, machine: MachineId) -> impl Iterator<Item = (u16, &str, &str)> {
         let own = self.out.public_ports.iter().filter(move |(key, _)| key.0 == machine);

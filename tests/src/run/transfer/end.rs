@@ -194,7 +194,7 @@ impl Host for End {
         self.conns.get(conn).map(|connection| &connection.outbox)
     }
 
-    fn room(&self, _: ConnId) -> usize {
+    fn read_capacity(&self, _: ConnId) -> usize {
         READ_CAPACITY
     }
 }

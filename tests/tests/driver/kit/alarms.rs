@@ -81,7 +81,7 @@ impl Host for Alarms {
         Some(&self.outbox)
     }
 
-    fn room(&self, _conn: ConnId) -> usize {
+    fn read_capacity(&self, _conn: ConnId) -> usize {
         1
     }
 }

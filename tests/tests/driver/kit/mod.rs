@@ -221,7 +221,7 @@ impl Host for Mover {
         self.conns.get(conn).map(|c| &c.outbox)
     }
 
-    fn room(&self, conn: ConnId) -> usize {
+    fn read_capacity(&self, conn: ConnId) -> usize {
         if let Way::Mail { .. } = self.way {
             return CAPACITY;
         }

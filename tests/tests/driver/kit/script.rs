@@ -160,7 +160,7 @@ impl Host for Script {
         self.conns.get(conn)
     }
 
-    fn room(&self, _conn: ConnId) -> usize {
+    fn read_capacity(&self, _conn: ConnId) -> usize {
         1
     }
 }

@@ -127,7 +127,7 @@ impl Cluster {
     pub fn know(&mut self, node: usize, change: impl FnOnce(&mut Peers)) {
         let peer = |other: usize| {
             let id = format!("n{other}");
-            (instance_id(other), Peer { id, addr: address(other), standing: PeerHealth::Alive })
+            (instance_id(other), Peer { id, addr: address(other), health: PeerHealth::Alive })
         };
         let others = (0..self.nodes.len()).filter(|other| *other != node);
         let peers = self.peers.entry(node).or_insert_with(|| others.map(peer).collect());

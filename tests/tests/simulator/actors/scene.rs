@@ -271,7 +271,7 @@ impl Host for Door {
         self.conns.get(conn).map(|(outbox, _)| outbox)
     }
 
-    fn room(&self, _: ConnId) -> usize {
+    fn read_capacity(&self, _: ConnId) -> usize {
         1024
     }
 }

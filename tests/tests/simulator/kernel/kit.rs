@@ -194,7 +194,7 @@ impl Host for Puppet {
         self.conns.get(conn).map(|(outbox, _)| outbox)
     }
 
-    fn room(&self, _: ConnId) -> usize {
+    fn read_capacity(&self, _: ConnId) -> usize {
         if self.deaf { 0 } else { 64 * 1024 }
     }
 }

@@ -284,7 +284,7 @@ mod tests {
         authorizer.verify_token(&mut cx, first, presented.clone(), None);
         authorizer.verify_token(&mut cx, second, presented.clone(), None);
         let grant = Grant { lasts: Duration::from_hours(1), ..Grant::default() };
-        let holder = Arc::new(Principal::new(Role::User, grant));
+        let holder = Arc::new(Principal::new(crate::access::auth::principal::Role::User, grant));
         authorizer.on_verified(&mut cx, &presented, Ok(holder));
         authorizer.verify_token(&mut cx, third, presented.clone(), None);
         assert_eq!(cx.io.actions.len(), 1);

@@ -216,7 +216,7 @@ fn search_asks_a_leaving_node_only_while_that_node_accepts_calls() {
     for fault in PATH_FAULTS.map(Some).into_iter().chain([None]) {
         let mut router = router(&endpoint, &[FIRST, SECOND], fault);
         let mut peers = peers([1, 2]);
-        peers.get_mut(&InstanceId(1)).unwrap().standing = crate::routing::PeerHealth::Leaving;
+        peers.get_mut(&InstanceId(1)).unwrap().health = crate::routing::PeerHealth::Leaving;
         router.set_peers(Arc::new(peers));
         let mut pending = call(&endpoint);
         SessionSearch { tunnel_index: 0 }.write_header(&mut pending.head.fields);

@@ -105,7 +105,7 @@ fn draw(rng: &mut Rng) -> Rebalance {
     let threshold = [None, Some(0), Some(100), Some(200), Some(1000)];
     let threshold_permille = threshold[any(rng, 5)];
     let rate_permille = u32::try_from(rng.below(1200)).expect("small value fits");
-    Rebalance { threshold_permille, rate_permille, least: rng.below(30) }
+    Rebalance { threshold_permille, rate_permille, min_upstreams: rng.below(30) }
 }
 
 #[test]
@@ -159,8 +159,8 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
             };
             let is_starved =
                 (1..=well).any(|instance| held(instance) + 2 * margin < surplus.fair_share);
-            let most =
-                (surplus.fair_share + if is_starved { 0 } else { margin }).max(settings.least);
+            let most = (surplus.fair_share + if is_starved { 0 } else { margin })
+                .max(settings.min_upstreams);
             assert!(
                 count + moving + most <= node.balance.local_upstreams,
                 "seed {seed}: {surplus:?}"
@@ -313,4 +313,4 @@ fn moves_that_failed_before_a_node_joined_do_not_pause_rebalancing() {
 
 /// Test settings: a node moves a tenth of its upstreams per second, and keeps at least five.
 const SETTINGS: Rebalance =
-    Rebalance { threshold_permille: Some(200), rate_permille: 100, least: 5 };
+    Rebalance { threshold_permille: Some(200), rate_permille: 100, min_upstreams: 5 };

@@ -1,7 +1,7 @@
 //! Tests for the rendering of the live screen.
 
 use super::*;
-use pico_core::log_event::DisconnectReason;
+use pico_core::log_event::{DisconnectReason, Refuser};
 
 const WIDE: Viewport = Viewport { width: 100, height: 24, has_color: false };
 
@@ -114,7 +114,8 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
             path: path.into(),
             status: if reason.is_none() { 200 } else { 0 },
             reason,
-            refused_by: (reason == Some(Reason::Forbidden)).then(|| "access, key networks".into()),
+            refused_by: (reason == Some(Reason::Forbidden))
+                .then(|| Refuser { name: "access".into(), key: Some("networks") }),
             bytes_in: 0,
             bytes_out: 2_048,
             first: None,

@@ -12,7 +12,7 @@ pub struct ProxyProtocol {
     /// The upstream port.
     pub upstream: bool,
     /// Whether the proxy port is behind the balancer of `pico cluster`.
-    pub(crate) from_local_balancer: bool,
+    pub from_local_balancer: bool,
 }
 
 /// Requires every connection to come from a layer 4 proxy and to start with a PROXY protocol
