@@ -469,10 +469,13 @@ fn file(on: &Runtime, name: &str, text: &str) -> String {
 fn a_program_loads_configuration_files_without_the_command_line() {
     use pico_shell::config::{Agent, Server};
     let file = |name, text| file(&pico_sim::e2e::TOKIO, name, text);
-    assert_eq!(Server::from_file(&file("library-server.yaml", "workers: 3")).unwrap().workers, 3);
+    assert_eq!(
+        Server::from_file(&file("library-server.yaml", "workers: 3")).unwrap().node.workers,
+        3
+    );
     let wrong = Server::from_file(&file("library-typo.yaml", "worker: 3")).unwrap_err();
     assert!(wrong.0.contains("library-typo.yaml:1:1: unknown key worker"), "{wrong}");
     let agent = file("library-agent.yaml", "listeners: [{endpoint: shop, addr: 3000}]");
-    assert_eq!(Agent::from_file(&agent).unwrap().settings.listeners[0].service.port, 3000);
+    assert_eq!(Agent::from_file(&agent).unwrap().options.listeners[0].service.port, 3000);
     assert!(Agent::from_file(&file("library-idle.yaml", "workers: 1")).is_err());
 }

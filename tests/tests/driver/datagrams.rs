@@ -151,12 +151,12 @@ fn start<P: Platform>(before: &[u8]) -> (Running, UdpSocket, Receiver<usize>) {
     let mailboxes = Mailboxes::new(1);
     let driver_config = DriverConfig {
         clock: Clock::start(),
-        post: mailboxes.clone(),
+        mailboxes: mailboxes.clone(),
         me: ME,
         ports: Vec::new(),
         datagrams: Some(datagrams),
-        wires: TransportFactory::plain(),
-        notes: Arc::new(|_| {}),
+        transports: TransportFactory::plain(),
+        log_sink: Arc::new(|_| {}),
     };
     let thread = std::thread::spawn(move || {
         let host = Echo { actions: VecDeque::new(), count: 0, turns };

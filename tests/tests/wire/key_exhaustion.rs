@@ -203,15 +203,8 @@ where
     H::Letter: Send,
 {
     let (mailboxes, log_sink) = (mailboxes.clone(), Arc::clone(log_sink));
-    let driver_config = DriverConfig {
-        clock,
-        post: mailboxes,
-        me,
-        ports,
-        datagrams: None,
-        wires: transports,
-        notes: log_sink,
-    };
+    let driver_config =
+        DriverConfig { clock, mailboxes, me, ports, datagrams: None, transports, log_sink };
     spawn(move || {
         P::block_on(async { Driver::<P, _>::new(machine, driver_config).unwrap().await }).unwrap();
     })

@@ -87,22 +87,14 @@ impl Far {
                     }
                 }
                 Event::End => has_proxy_ended = true,
-                Event::Open
-                | Event::Negotiated(_)
-                | Event::Plain(_)
-                | Event::Truncated
-                | Event::Expiring => {}
+                Event::Open | Event::Negotiated(_) | Event::Truncated | Event::Expiring => {}
             }
         }
         while let Some(event) = self.server.poll().unwrap() {
             match event {
                 Event::Bytes(bytes) => self.heard.extend_from_slice(&bytes),
                 Event::End => self.ends.push("server"),
-                Event::Open
-                | Event::Negotiated(_)
-                | Event::Plain(_)
-                | Event::Truncated
-                | Event::Expiring => {}
+                Event::Open | Event::Negotiated(_) | Event::Truncated | Event::Expiring => {}
             }
         }
         // Record the proxy's end last, because both `close_notify` alerts can arrive in one step.

@@ -28,7 +28,7 @@ fn dialler(key: u8) -> Noise {
 }
 
 fn acceptor(key: u8) -> Noise {
-    noise(transports(key, 2).accepted(Port::Gossip))
+    noise(transports(key, 2).default_transport(Port::Gossip))
 }
 
 fn outbox(bytes: &[u8]) -> Outbox {
@@ -73,11 +73,11 @@ fn pair() -> (Noise, Noise) {
 fn noise_encrypts_only_cluster_traffic_and_only_with_keys() {
     let mut none = TransportFactory::of(&Keyring::default(), "pico", Seed::from_u64(1));
     assert!(matches!(none.dialled(host::Transport::Cluster), Transport::Plain));
-    assert!(matches!(none.accepted(Port::Gossip), Transport::Plain));
+    assert!(matches!(none.default_transport(Port::Gossip), Transport::Plain));
     let mut some = transports(1, 1);
     assert!(matches!(some.dialled(host::Transport::Plain), Transport::Plain));
     for port in [Port::Proxy, Port::Upstream, Port::Admin] {
-        assert!(matches!(some.accepted(port), Transport::Plain), "{port:?}");
+        assert!(matches!(some.default_transport(port), Transport::Plain), "{port:?}");
     }
 }
 
@@ -120,7 +120,7 @@ fn replayed_handshake_is_rejected() {
     heard(&mut one);
     one.seal(&outbox(b"open, sesame"));
     let record = drain(&mut one);
-    let mut later = noise(transports(1, 3).accepted(Port::Gossip));
+    let mut later = noise(transports(1, 3).default_transport(Port::Gossip));
     later.received(first);
     assert_eq!(heard(&mut later), []);
     later.received(record);

@@ -59,7 +59,7 @@ impl End {
                 Event::Open => assert!(!std::mem::replace(&mut self.opened, true), "opened twice"),
                 Event::Bytes(bytes) => plain = Some(bytes.to_vec()),
                 Event::End => plain = Some(Vec::new()),
-                Event::Negotiated(_) | Event::Plain(_) | Event::Truncated | Event::Expiring => {
+                Event::Negotiated(_) | Event::Truncated | Event::Expiring => {
                     panic!("unexpected Noise event {heard:?}")
                 }
             }

@@ -273,12 +273,12 @@ where
     for (worker, make) in (0..workers).zip(hosts) {
         let driver_config = DriverConfig {
             clock,
-            post: mailboxes.clone(),
+            mailboxes: mailboxes.clone(),
             me: Address::Worker(WorkerId(worker)),
             ports: ports.iter().map(copy).collect(),
             datagrams: None,
-            wires: TransportFactory::plain(),
-            notes: Arc::new(|_: LogEvent| {}),
+            transports: TransportFactory::plain(),
+            log_sink: Arc::new(|_: LogEvent| {}),
         };
         threads.push(std::thread::spawn(move || {
             let run = async { Driver::<P, H>::new(make(clock), driver_config).unwrap().await };

@@ -188,12 +188,12 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
         let (mailboxes, log_sink) = (mailboxes.clone(), Arc::new(|_| {}));
         DriverConfig {
             clock,
-            post: mailboxes,
+            mailboxes,
             me,
             ports,
             datagrams: None,
-            wires: TransportFactory::plain(),
-            notes: log_sink,
+            transports: TransportFactory::plain(),
+            log_sink,
         }
     };
     let control = run::<S, _>(node(began, workers, seed), driver_config(Address::Node, Vec::new()));
@@ -209,12 +209,12 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     let (ports, log_sink) = (Vec::new(), Arc::new(|_| {}));
     let driver_config = DriverConfig {
         clock,
-        post: mail.clone(),
+        mailboxes: mail.clone(),
         me,
         ports,
         datagrams: None,
-        wires: TransportFactory::plain(),
-        notes: log_sink,
+        transports: TransportFactory::plain(),
+        log_sink,
     };
     let tunnel = run::<A, _>(agent(began, &names, seed), driver_config);
     let mut stage = Stage { to, service, node: control, workers, agent: tunnel, mailboxes, mail };

@@ -6,7 +6,7 @@ use pico_core::host::{Action, Address};
 use pico_core::id::WorkerId;
 use pico_core::log_event::LogEvent;
 use pico_core::{agent, node};
-use pico_shell::Mailboxes;
+use pico_io::driver::mail::Mailboxes;
 use std::net::{SocketAddr, TcpListener};
 
 /// The running state machines, with their addresses and mailboxes.
