@@ -7,10 +7,11 @@
 //! The settings are environment variables, and are omitted where a test has its own.
 
 use super::{ASYNC_STD, Process, TOKIO};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{env, fs};
 
 /// The key of the upstream port, unless a test sets its own.
 const KEY: &str = "ZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXp7fH1+f4CBgoM=";
@@ -35,6 +36,14 @@ const PROTECTIONS: [&str; 8] = [
 
 /// The settings that give a token to an agent or to `pico forward`.
 const TOKEN_SETTINGS: [&str; 5] = ["connect.token", "--token", "authtoken", "token:", "token-file"];
+
+/// Whether one of the binaries is release 0.1.6, which behaves like today's only at security level
+/// 3. All nodes then get that setting, because they compare it.
+static RUNS_RELEASE_WITH_LEVELS: LazyLock<bool> = LazyLock::new(|| {
+    let mut selected =
+        [&TOKIO, &ASYNC_STD].into_iter().filter(|on| env::var_os(on.variable).is_some());
+    selected.any(|on| on.run_bare(&["--version"]).wait().stdout.concat().contains(" 0.1.6"))
+});
 
 /// Starts a `pico` command after [`add_settings`]. Use [`Process::start`] to run a command unchanged.
 pub fn deploy(command: &mut Command) -> Process {
@@ -78,7 +87,9 @@ pub fn add_settings(command: &mut Command) -> Option<TempDir> {
 /// `--state-dir`.
 fn configure_server(command: &mut Command, settings: &Settings) -> TempDir {
     let files = TempDir::new();
-    command.env("PICO_SECURITY_LEVEL", "3");
+    if *RUNS_RELEASE_WITH_LEVELS {
+        command.env("PICO_SECURITY_LEVEL", "3");
+    }
     if !settings.has_any(&["state-dir"]) {
         command.env("PICO_STATE_DIR", files.0.join("state"));
     }
@@ -125,7 +136,7 @@ impl TempDir {
     fn new() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("pico-e2e-{}-{number}", std::process::id()));
+        let path = env::temp_dir().join(format!("pico-e2e-{}-{number}", std::process::id()));
         // A killed test with the same process ID may have left its state behind.
         let _ = fs::remove_dir_all(&path);
         fs::create_dir(&path).expect("a temporary directory can be created");

@@ -16,6 +16,7 @@ pico_sim::once!(
     any_setting_that_could_protect_or_publish_a_site_ends_the_trial,
     lower_security_levels_cause_a_warning_and_open_nothing,
     local_cluster_has_the_grant_with_any_settings,
+    balancer_of_a_local_cluster_does_not_extend_the_grant_to_other_machines,
     log_and_status_name_a_closed_endpoint,
 );
 
@@ -114,12 +115,28 @@ fn local_cluster_has_the_grant_with_any_settings(on: &Runtime) {
     assert_eq!(visit(local.proxy, LOCAL, "x-forwarded-for: 192.0.2.7\r\n"), REFUSED);
 }
 
+fn balancer_of_a_local_cluster_does_not_extend_the_grant_to_other_machines(on: &Runtime) {
+    if !configure_network(&["address add 192.0.2.1 dev lo", "address add 192.0.2.7 dev lo"]) {
+        return;
+    }
+    let mut command = on.command();
+    command.args(["cluster", "--nodes=1", "--proxy.bind-addr=0.0.0.0:8001"]);
+    command.arg("--upstream.bind-addr=127.0.0.1:8002");
+    let mut cluster = Process::start_with_input("cluster", &mut command);
+    cluster.wait_for("the list of commands", |line| line.contains("quit").then_some(()));
+    let service = Service::start("own");
+    let _agents = agents(on, (LOCAL, 8002).into(), &service, &[]);
+    assert_eq!(visit((LOCAL, 8001).into(), LOCAL, ""), SERVED);
+    assert_eq!(visit(([192, 0, 2, 1], 8001).into(), [192, 0, 2, 7].into(), ""), REFUSED);
+}
+
 fn log_and_status_name_a_closed_endpoint(on: &Runtime) {
     let (mut server, service) = (Server::start(on, &[]), Service::start("own"));
     let token = format!("--connect.token={TOKEN}");
     let _agents = agents(on, server.upstream, &service, &[&token]);
     let names_it = |line: &str| line.contains("shop") && line.contains("public");
-    server.process.wait_for("the closed endpoint", |line| names_it(line).then_some(()));
+    let is_logged = |line: &str| line.contains("endpoint closed") && names_it(line);
+    server.process.wait_for("the closed endpoint", |line| is_logged(line).then_some(()));
     let url = format!("--url=http://{}", server.admin);
     until_slowly("the problem", || {
         on.run(&["status", &url]).wait().stdout.iter().any(|line| names_it(line))

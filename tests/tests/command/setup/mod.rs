@@ -48,9 +48,6 @@ impl Machine {
         let mut command = self.on.command();
         command.args(arguments.split_whitespace()).current_dir(&self.directory);
         command.env("PICO_CONFIG_DIR", self.path("config")).env("NO_PROXY", "*");
-        if ["server", "doctor", "invite"].iter().any(|name| arguments.starts_with(name)) {
-            command.env("PICO_SECURITY_LEVEL", "3");
-        }
         command
     }
 
