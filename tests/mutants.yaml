@@ -153,8 +153,8 @@
   killed-by: { tests: [simulator::fleet] }
 - name: single-server-drains-like-a-cluster-node
   file: core/src/node/control_plane/lifecycle/mod.rs
-  find: let is_single = self.config.is_last_node(cx.peers);
-  replace: let is_single = self.config.is_last_node(cx.peers) && self.config.workers == 0;
+  find: let is_single = cx.is_last_node();
+  replace: let is_single = false;
   killed-by: { simulator: run --scenario single-restart }
 - name: restarted-server-holds-no-requests
   file: core/src/node/control_plane/mod.rs
@@ -189,7 +189,7 @@
     self.routes.upstreams(&pending.endpoint).iter().all(|it| ranking.rank(it.place) != crate::routing::Rank::Silent) })
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: node-exits-when-a-peer-dies
-  file: core/src/node/control_plane/membership/cluster.rs
+  file: core/src/node/control_plane/membership/mod.rs
   find: events.push(Event::MemberChanged(member));
   replace: "events.push(if member.state == State::Dead { Event::DuplicateId } else { Event::MemberChanged(member) });"
   killed-by: { simulator: swarm --seeds 0..20 }
@@ -472,13 +472,13 @@
 # The laws of protection
 - name: added-rule-replaces-the-other-rules
   file: core/src/node/api/management/rule_effects.rs
-  find: "new.inherit = should_inherit;"
-  replace: "new.inherit = false;"
+  find: "old.is_none_or("
+  replace: "old.is_some_and("
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: forgotten-agent-reopens-a-site
   file: core/src/agent/tunnels/standby.rs
-  find: "protection.yields_to(Protection::Password)"
-  replace: "protection.yields_to(Protection::Password) && false"
+  find: "protection < Protection::Password"
+  replace: "protection < Protection::Password && false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: empty-node-counts-as-established
   file: core/src/node/control_plane/bootstrap.rs
@@ -502,6 +502,6 @@
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: side-effect-needs-no-confirmation
   file: core/src/node/api/management/access_review.rs
-  find: "&& !tx.command.is_confirmed"
-  replace: "&& false"
+  find: "!tx.command.is_confirmed"
+  replace: "false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
