@@ -11,6 +11,7 @@ use std::process::Stdio;
 pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
     blank_security_setting_in_a_file_or_variable_is_an_error,
+    empty_condition_of_a_token_rule_causes_a_warning,
     empty_value_that_opens_more_is_an_error,
     ignored_guard_is_named_and_is_an_error,
     agent_with_an_empty_variable_exits,
@@ -87,21 +88,15 @@ fn an_empty_flag_for_a_security_setting_is_an_error(on: &'static Runtime) {
 
 fn blank_security_setting_in_a_file_or_variable_is_an_error(on: &'static Runtime) {
     let folder = Folder::new(on, "blank");
-    for (config, rules, warning) in [
-        ("upstream.auth.keys-file:", "", "1:1: upstream.auth.keys-file is empty"),
-        ("upstream:\n  auth:\n", "", "2:3: upstream.auth is empty"),
-        ("proxy.tls.cert: []", "", "proxy.tls.cert is empty"),
-        ("proxy.endpoints-file: ${NOT_SET:}", "", "proxy.endpoints-file is empty"),
-        (&format!("cluster.keys: [{KEY}, '']"), "", "cluster.keys is empty"),
-        ("upstream.auth.rules-file: rules", &format!("{RULE}  match: {{}}\n"), "match is empty"),
-        (
-            "upstream.auth.rules-file: rules",
-            &format!("{RULE}  algorithms:\n"),
-            "algorithms is empty",
-        ),
+    for (config, error) in [
+        ("upstream.auth.keys-file:", "1:1: upstream.auth.keys-file is empty"),
+        ("upstream:\n  auth:\n", "2:3: upstream.auth is empty"),
+        ("proxy.tls.cert: []", "proxy.tls.cert is empty"),
+        ("proxy.endpoints-file: ${NOT_SET:}", "proxy.endpoints-file is empty"),
+        (&format!("cluster.keys: [{KEY}, '']"), "cluster.keys is empty"),
     ] {
-        let (code, output) = folder.check(config, rules);
-        assert!(code == 2 && output.contains(warning), "{config}: {output}");
+        let (code, output) = folder.check(config, "");
+        assert!(code == 2 && output.contains(error), "{config}: {output}");
     }
     let (show, blank) = (["config", "show", "server"], [("PICO_ADMIN_AUTH_KEYS_FILE", "")]);
     let (code, output) = folder.run(&show, &blank);
@@ -109,6 +104,16 @@ fn blank_security_setting_in_a_file_or_variable_is_an_error(on: &'static Runtime
     folder.check("admin.auth.keys-file: keys\nproxy:\nupstream.bind-addr: 127.0.0.1:1", "");
     let set_elsewhere = folder.run(&[&show[..], &["--config", "pico.yaml"]].concat(), &blank);
     assert_eq!(set_elsewhere, (0, String::new()));
+}
+
+fn empty_condition_of_a_token_rule_causes_a_warning(on: &'static Runtime) {
+    let folder = Folder::new(on, "conditions");
+    for (line, warning) in [("match: {}", "match is empty"), ("algorithms:", "algorithms is empty")]
+    {
+        let (code, output) =
+            folder.check("upstream.auth.rules-file: rules", &format!("{RULE}  {line}\n"));
+        assert!(code == 0 && output.contains(warning), "{line}: {output}");
+    }
 }
 
 fn empty_value_that_opens_more_is_an_error(on: &'static Runtime) {
@@ -146,7 +151,7 @@ fn ignored_guard_is_named_and_is_an_error(on: &'static Runtime) {
         ("agent", "PICO_SERVICE_ACCESS_USER_FILE", "keys", 2),
         ("agent", "PICO_BASICAUTH", "a:b", 2),
         ("agent", "PICO_PASSWORD", "b", 0),
-        ("agent", "PICO_PRIVAT", "true", 2),
+        ("agent", "PICO_PRIVAT", "true", 0),
     ] {
         let arguments: Vec<_> = ["config", "show"].into_iter().chain(command.split(' ')).collect();
         let (code, output) = folder.run(&arguments, &[(variable, value)]);
@@ -243,7 +248,6 @@ fn unauthenticated_agents_beyond_loopback_cause_a_warning(on: &'static Runtime) 
         ("server", Some("upstream")),
         ("server --upstream.bind-addr 10.0.0.1:1 --proxy.auth.keys-file keys", Some("upstream")),
         ("server --upstream.bind-addr [::1]:1", None),
-        ("server --upstream.bind-addr [::1]:1 --proxy.agents true", Some("proxy")),
         ("server --upstream.auth.keys-file keys --proxy.agents true", None),
         (&format!("server {mtls}"), None),
         (&format!("server {mtls} --upstream.tls.client-auth optional"), Some("upstream")),

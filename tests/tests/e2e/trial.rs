@@ -24,7 +24,7 @@ const GET: &str = "GET / HTTP/1.1\r\nhost: shop.localhost\r\nx-pico-endpoint: sh
 const CONNECT: &str = "CONNECT db:1 HTTP/1.1\r\nhost: db:1\r\n";
 const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const SERVED: [u16; 2] = [200, 200];
-const REFUSED: [u16; 2] = [403, 401];
+const REFUSED: [u16; 2] = [403, 407];
 
 /// Starts undeclared agents for the HTTP endpoint `shop` and the TCP endpoint `db`.
 fn agents(on: &Runtime, upstream: SocketAddr, service: &Service, more: &[&str]) -> [Process; 2] {
@@ -75,7 +75,7 @@ fn any_setting_that_could_protect_or_publish_a_site_ends_the_trial(on: &Runtime)
     for (flag, expected) in [
         (format!("--upstream.auth.keys-file={keys}"), REFUSED),
         (format!("--admin.auth.keys-file={keys}"), REFUSED),
-        (format!("--proxy.auth.keys-file={keys}"), [401, 401]),
+        (format!("--proxy.auth.keys-file={keys}"), [401, 407]),
         (format!("--proxy.endpoints-file={rules}"), REFUSED),
         (format!("--state-dir={keys}.state"), REFUSED),
         ("--proxy.public-url=http://*.localhost".into(), REFUSED),

@@ -46,7 +46,8 @@ fn public_udp_port_is_reported_as_failed_while_http_works(on: &'static Runtime) 
     let node = thread::spawn(|| node.run::<WithoutUdp>(false));
 
     let service = Service::start("game");
-    let agent = agent(&folder, upstream, &format!("addr: '{}'", service.target()));
+    let agent =
+        agent(&folder, upstream, &format!("addr: '{}', access.public: true", service.target()));
     let drain_agent = agent.drain();
     let agent = thread::spawn(|| agent.run::<WithoutUdp>(false));
     until("the endpoint", || Client::connect(proxy).call("GET", "/", "game", "").status == 200);

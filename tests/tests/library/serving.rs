@@ -30,7 +30,8 @@ fn service_sees_the_real_client_address_of_each_request() {
         let cluster = Cluster::start(1).await.unwrap();
         for protocol in ["http1", "h2c"] {
             let client = cluster.client().set("service.protocol", protocol).build().unwrap();
-            serve(client.listen("shop").await.unwrap(), app());
+            // The grant of a test cluster excludes requests with a forwarded address.
+            serve(client.endpoint("shop").public().listen().await.unwrap(), app());
             for ip in ["127.0.0.2", "127.0.0.3", "127.0.0.2"] {
                 let socket = TcpSocket::new_v4().unwrap();
                 socket.bind(format!("{ip}:0").parse().unwrap()).unwrap();

@@ -191,11 +191,11 @@ fn corrupt_or_newer_profile_is_an_error_only_when_used(on: &'static Runtime) {
 
 fn settings_of_another_command_are_reported(on: &'static Runtime) {
     let machine = with_sample(on, "misnamed");
-    for (variable, meant) in
-        [("PICO_URL", "PICO_CONNECT_URL"), ("PICO_PRIVATE", "PICO_SERVICE_ACCESS_PRIVATE")]
+    for (variable, meant, code) in
+        [("PICO_URL", "PICO_CONNECT_URL", 0), ("PICO_PRIVATE", "PICO_SERVICE_ACCESS_PRIVATE", 2)]
     {
         let run = Run::of(machine.command("config show agent").env(variable, "true"), "");
-        assert!(run.code == Some(0) && run.err.contains(meant), "{run:?}");
+        assert!(run.code == Some(code) && run.err.contains(meant), "{run:?}");
     }
     machine.run("tcp 1 --allow user:1").refused("--private");
     machine.run("tcp 1 --basic-auth a:b").refused("--private");
