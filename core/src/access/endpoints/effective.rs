@@ -41,6 +41,9 @@ enum Omitted {
     Nothing,
     /// The password or login of a pattern, for a TCP or UDP endpoint.
     Credentials,
+    /// The authentication of a wider rule of the file, for a TCP or UDP endpoint. It would replace
+    /// the token that a TCP client needs even if the proxy port requires none.
+    Access,
     /// The credentials and the allowlist, for a path outside of `protected-paths`.
     Protection,
 }
@@ -52,7 +55,7 @@ pub(super) enum Role {
     /// A rule of the file without `inherit`, for clients that need a token. It decides the
     /// authentication even if it states none, so that no later rule can replace the token.
     FileWithTokens,
-    /// A wider rule of the file whose `passthrough` a rule without `inherit` does not adopt.
+    /// A rule of the file that a rule without `inherit` hid below level 3. It grants no passthrough.
     WiderInFile,
     Managed,
     /// A managed rule that only its `inherit` keeps from being overridden by the file.
@@ -89,10 +92,6 @@ impl<'a> EffectiveRule<'a> {
     /// Keeps the layers that follow from replacing the token of the proxy port.
     pub(super) fn keep_tokens(&mut self) {
         let last = self.others.last_mut().unwrap_or(&mut self.first);
-        // An earlier layer has then kept the tokens.
-        if last.role == Role::WiderInFile {
-            return;
-        }
         last.role = Role::FileWithTokens;
         let last = *last;
         self.adopt_grants(last);
@@ -104,21 +103,32 @@ impl<'a> EffectiveRule<'a> {
         if !self.layers().any(|layer| layer.rule.protected_paths.is_partial()) {
             return self;
         }
-        self.omit(Omitted::Protection, |layer| layer.rule.protected_paths.excludes(head))
+        self.without_protection(|layer| layer.rule.protected_paths.excludes(head))
     }
 
-    /// Returns the rules for TCP and UDP: without the passwords and logins of `all` patterns, or else
-    /// of those that are only for HTTP.
-    pub(super) fn without_credentials_of_patterns(&self, all: bool) -> Self {
-        self.omit(Omitted::Credentials, |layer| {
-            (all || layer.rule.http_only) && !layer.rule.endpoint.is_single() && !layer.is_closed()
+    fn without_protection(&self, applies: impl Fn(&Layer<'a>) -> bool) -> Self {
+        self.omit(|layer| applies(layer).then_some(Omitted::Protection))
+    }
+
+    /// Returns the rules for TCP and UDP. A pattern's password or login is omitted if it is only
+    /// for HTTP, which `all_patterns` states for every pattern.
+    pub(super) fn for_raw(&self, all_patterns: bool) -> Self {
+        self.omit(|layer| {
+            let is_http_only = all_patterns || layer.rule.http_only;
+            if layer.is_closed() {
+                None
+            } else if layer.role == Role::WiderInFile {
+                Some(Omitted::Access)
+            } else {
+                (is_http_only && !layer.rule.endpoint.is_single()).then_some(Omitted::Credentials)
+            }
         })
     }
 
     #[cold]
-    fn omit(&self, omitted: Omitted, applies: impl Fn(&Layer<'a>) -> bool) -> Self {
+    fn omit(&self, part: impl Fn(&Layer<'a>) -> Option<Omitted>) -> Self {
         let narrow =
-            |layer: &Layer<'a>| if applies(layer) { Layer { omitted, ..*layer } } else { *layer };
+            |layer: &Layer<'a>| Layer { omitted: part(layer).unwrap_or(layer.omitted), ..*layer };
         let mut narrowed = Self::new(narrow(&self.first));
         self.others.iter().for_each(|layer| narrowed.push_layer(narrow(layer)));
         narrowed
@@ -330,7 +340,7 @@ impl<'a> EffectiveRule<'a> {
         if self.layers().any(|layer| layer.rule.deny_networks.iter().any(NetworkSet::is_everything))
         {
             refuse("a denylist blocks all addresses; its file may not have loaded");
-        } else if !self.omit(Omitted::Protection, is_partial).allows_any_address() {
+        } else if !self.without_protection(is_partial).allows_any_address() {
             refuse("the rules leave no allowed address");
         }
         audience
@@ -368,7 +378,7 @@ impl<'a> EffectiveRule<'a> {
             audience.conditions.push(Condition { requirement, scope, source });
             let Some(only) = only else { return };
             outside.push(only);
-            rest = rest.omit(Omitted::Protection, |layer| {
+            rest = rest.without_protection(|layer| {
                 core::ptr::eq(&raw const layer.rule.protected_paths, only)
             });
         }
@@ -494,7 +504,11 @@ impl<'a> Layer<'a> {
 
     fn states_access(self) -> bool {
         self.rule.states_access()
-            && (self.omitted == Omitted::Nothing || !self.has_own_credentials())
+            && match self.omitted {
+                Omitted::Nothing => true,
+                Omitted::Credentials | Omitted::Protection => !self.has_own_credentials(),
+                Omitted::Access => false,
+            }
     }
 
     fn applies_allowlist(self) -> bool {

@@ -3,7 +3,7 @@
 use super::effective::Role;
 use super::index::{AffixMap, PatternIndex};
 use super::networks::NetworkSet;
-use super::rule::Inheritance;
+use super::rule::{Authentication, Inheritance};
 use super::{EffectiveRule, Rule};
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
@@ -154,34 +154,23 @@ impl Rules {
     /// Like [`Self::of`], for a TCP or UDP endpoint, or for those of a pattern.
     #[doc(hidden)]
     pub fn of_raw(&self, name: &str) -> Option<EffectiveRule<'_>> {
-        // A TCP client needs a token even if the proxy port requires none.
-        let all = self.combine_layers(name, true)?;
-        Some(all.without_credentials_of_patterns(self.is_level_three))
+        Some(self.combine(name)?.for_raw(self.is_level_three))
     }
 
     /// Combines the rules for an endpoint ID, or those that cover a whole pattern.
     pub(crate) fn combine(&self, name: &str) -> Option<EffectiveRule<'_>> {
-        self.combine_layers(name, self.requires_tokens)
-    }
-
-    fn combine_layers(&self, name: &str, needs_token: bool) -> Option<EffectiveRule<'_>> {
         let mut effective = None;
-        // A rule without `inherit` may have been written to replace the wider rules. It must not
-        // admit more clients now, so it keeps its token and does not adopt their passthrough.
-        let mut wider_role = Role::File;
+        // Below level 3, a rule without `inherit` hid the wider rules and some managed ones. They
+        // now restrict it, but must not admit a client whom it refused.
+        let mut hides = false;
+        let mut hidden = Vec::new();
         let mut push_file_rule = |rule| {
-            let rule: &Rule = rule;
-            let mut role = wider_role;
-            if role == Role::File
-                && rule.inheritance == Inheritance::Unstated
-                && !self.is_level_three
-            {
-                wider_role = Role::WiderInFile;
-                if needs_token {
-                    role = Role::FileWithTokens;
-                }
+            if hides {
+                hidden.push((rule, Role::WiderInFile));
+            } else {
+                EffectiveRule::push(&mut effective, rule, Role::File);
+                hides = rule.inheritance == Inheritance::Unstated && !self.is_level_three;
             }
-            EffectiveRule::push(&mut effective, rule, role);
         };
         let position = self.index.first_match(name);
         let mut replaced = Vec::new();
@@ -209,18 +198,38 @@ impl Rules {
                 in_file.keep_tokens();
             }
         }
+        let hidden_come_last = hides && self.has_inheriting_credentials(name);
+        if !hidden_come_last {
+            hidden
+                .drain(..)
+                .for_each(|(rule, role)| EffectiveRule::push(&mut effective, rule, role));
+        }
         for rule in managed_rules_for(&self.managed, name) {
             if rule.inherits() {
                 EffectiveRule::push(&mut effective, rule, managed_role);
-            } else if last_in_file.is_none() && managed_role != Role::Replaced {
+            } else if last_in_file.is_some() || managed_role == Role::Replaced {
+                // The rule is overridden.
+            } else if hidden_come_last {
+                hidden.push((rule, managed_role));
+            } else {
                 EffectiveRule::push(&mut effective, rule, managed_role);
-                managed_role = Role::Replaced;
+                if !hides {
+                    managed_role = Role::Replaced;
+                }
             }
         }
-        for rule in replaced {
-            EffectiveRule::push(&mut effective, rule, Role::Replaced);
+        let replaced = replaced.into_iter().map(|rule| (rule, Role::Replaced));
+        for (rule, role) in hidden.into_iter().chain(replaced) {
+            EffectiveRule::push(&mut effective, rule, role);
         }
         effective
+    }
+
+    /// Returns whether the managed rules with `inherit` require credentials for `name`.
+    fn has_inheriting_credentials(&self, name: &str) -> bool {
+        managed_rules_for(&self.managed, name)
+            .find(|rule| rule.inherits() && rule.states_access())
+            .is_some_and(|rule| rule.authentication != Authentication::Public)
     }
 
     /// Describes the rules of the file that lack `inherit`, and that would admit other clients with it.
@@ -387,4 +396,82 @@ pub(crate) fn managed_rules_for<'a>(
     let shared = || rules.get(&[endpoint.split_once('-')?.0, "-*"].concat());
     let found = if rules.is_empty() { [None, None] } else { [rules.get(endpoint), shared()] };
     found.into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::endpoints::{EndpointPattern, Users};
+    use core::net::IpAddr;
+
+    fn address(index: u8) -> IpAddr {
+        IpAddr::from([10, 0, 0, index])
+    }
+
+    /// Returns rules for `pattern`. Each has its own user, and refuses only the address `index`.
+    fn variants(pattern: &str, index: u8, inheritances: &[Inheritance]) -> Vec<Option<Rule>> {
+        let mut users = Users::default();
+        assert!(users.add(&format!("user{index}:password")));
+        let mut all = vec![None];
+        for access in [Authentication::Token, Authentication::Public, Authentication::Basic(users)]
+        {
+            for (&inheritance, cors_preflight) in
+                inheritances.iter().flat_map(|each| [(each, false), (each, true)])
+            {
+                let rule = Rule::new(EndpointPattern::parse(pattern).unwrap(), access.clone());
+                let networks = (0..4).filter(|at| *at != index).map(|at| address(at).into());
+                all.push(Some(Rule {
+                    inheritance,
+                    cors_preflight,
+                    networks: networks.collect(),
+                    ..rule
+                }));
+            }
+        }
+        all
+    }
+
+    fn assert_admits_no_more(new: &Rules, old: &Rules) {
+        let (now, before) = (new.combine("a-x").unwrap(), old.combine("a-x").unwrap());
+        for client in (0..4).map(|index| Some(address(index))) {
+            let admits = |rule: &EffectiveRule<'_>| rule.check_client_address(client).is_ok();
+            assert!(admits(&before) || !admits(&now), "{new:?}");
+        }
+        if before.authentication().is_required(old.requires_tokens) {
+            assert_eq!(now.authentication(), before.authentication(), "{new:?}");
+            let exempts = |rule: &EffectiveRule<'_>| rule.exempt_scope().exempts_preflights;
+            assert!(exempts(&before) || !exempts(&now), "{new:?}");
+        }
+        let (now, before) = (new.of_raw("a-x").unwrap(), old.of_raw("a-x").unwrap());
+        assert!(now.closes_ports(false) || !before.closes_ports(false), "{new:?}");
+        let is_public = |rule: &EffectiveRule<'_>| *rule.authentication() == Authentication::Public;
+        assert!(is_public(&before) || !is_public(&now), "{new:?}");
+    }
+
+    #[test]
+    fn rule_without_inherit_admits_nobody_whom_it_refused_as_a_replacing_rule() {
+        let both = [Inheritance::Off, Inheritance::Stated];
+        let (exact, shared) = (variants("a-x", 2, &both), variants("a-*", 3, &both));
+        let wide = variants("*", 1, &[Inheritance::Unstated]);
+        for narrow in variants("a-x", 0, &[Inheritance::Unstated]).iter().flatten() {
+            for (wide, requires_tokens) in
+                wide.iter().flat_map(|rule| [(rule, false), (rule, true)])
+            {
+                let read_as = |inheritance| {
+                    let file = [narrow].into_iter().chain(wide);
+                    let file = file.map(|rule| Rule { inheritance, ..rule.clone() }).collect();
+                    Rules::new(file, Hosts::default()).for_node(requires_tokens, false)
+                };
+                let files = [Inheritance::Unstated, Inheritance::Off].map(read_as);
+                for (exact, shared) in exact.iter().flat_map(|a| shared.iter().map(move |b| (a, b)))
+                {
+                    let [new, old] = files.each_ref().map(|file| {
+                        let rules = file.with_managed_rule("a-x", exact.clone());
+                        rules.with_managed_rule("a-*", shared.clone())
+                    });
+                    assert_admits_no_more(&new, &old);
+                }
+            }
+        }
+    }
 }
