@@ -66,6 +66,10 @@ impl Registration {
             fields.get(rules::USER_HEADER) == Some(lease.access().user_digest().as_bytes())
         };
         let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
+        // A node of 0.1.6 at security level 1 verifies a client's token, but does not mark the call.
+        if fields.get(rules::USER_HEADER).is_some() && checked::read(fields).is_none() {
+            checked::mark(fields, true);
+        }
         fields.retain_by_name(|name| name != rules::USER_HEADER.as_bytes());
         is_admitted
     }
