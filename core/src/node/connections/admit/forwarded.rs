@@ -15,6 +15,9 @@ pub(in crate::node) struct EntryChecks {
     pub(in crate::node) has_objects: bool,
     /// False for a node of 0.1.6 below security level 3, which checks less.
     pub(in crate::node) is_strict: bool,
+    /// Whether the node is too old to know all keys of a rule. Gossip refuses such a node, but it
+    /// can learn routes from a node of 0.1.6.
+    pub(in crate::node) is_outdated: bool,
 }
 
 impl EntryChecks {
@@ -22,6 +25,7 @@ impl EntryChecks {
         Self {
             has_objects: headers.get(OBJECTS_HEADER).is_some(),
             is_strict: headers.get(SECURITY_LEVEL_HEADER) == Some(SECURITY_LEVEL),
+            is_outdated: headers.get(SECURITY_LEVEL_HEADER).is_none(),
         }
     }
 
@@ -57,7 +61,7 @@ impl Admission {
             && self.config.requires_tcp_token(rule)
             && head.fields.get(USER_HEADER).is_none()
             && !self.may_be_direct(key, head);
-        !(misses_rule || misses_layer || misses_token)
+        !(entry.is_outdated && rule.is_some() || misses_rule || misses_layer || misses_token)
     }
 
     /// Returns whether a TCP client has connected to a port at which the endpoint needs no token.

@@ -238,7 +238,7 @@ impl OutboundLink {
         let mut more = Fields::with_capacity(1, 32);
         node::push_instance_id(&mut more, self.config.instance_id);
         shortcuts::announce_support(&self.config, &mut more);
-        EntryChecks { has_objects: self.enforces_objects, is_strict: true }
+        EntryChecks { has_objects: self.enforces_objects, is_strict: true, is_outdated: false }
             .write_headers(&mut more);
         let limits = Arc::clone(&self.config.limits);
         let mut rng = self.seed.fork("key").into_rng();
