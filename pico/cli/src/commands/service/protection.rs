@@ -4,7 +4,7 @@ use super::record::Record;
 use pico_core::agent::ListenerOptions;
 use pico_core::endpoints::Authentication;
 use pico_io::config::{AGENT_KEYS, ProfileSelection, SECURITY_LEVEL_KEY, SERVER_KEYS, Setting};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The kinds of access restriction that a listener or a server has. It contains no secret.
@@ -15,7 +15,6 @@ pub(super) struct Protection {
     is_tcp: bool,
     /// The folder, or the host and port of the service.
     service: String,
-    #[serde(deserialize_with = "deserialize_restrictions")]
     restrictions: BTreeSet<String>,
 }
 
@@ -51,7 +50,10 @@ impl Protection {
     pub(super) fn of_server(settings: &[Setting]) -> Self {
         let guards = settings
             .iter()
-            .filter(|setting| restricts_server(&setting.key) && !setting.value.is_empty());
+            .filter(|setting| {
+                SERVER_KEYS.is_security_setting(&setting.key) && !setting.value.is_empty()
+            })
+            .filter(|setting| setting.key != SECURITY_LEVEL_KEY || setting.value != "1");
         Self {
             restrictions: guards.map(|setting| setting.key.clone()).collect(),
             ..Self::default()
@@ -142,52 +144,12 @@ pub(super) fn selects_clients(record: &Record) -> bool {
 /// Returns the flags and variables that restrict access, for a record of an older version.
 fn security_setting_names(record: &Record) -> BTreeSet<String> {
     let keys = AGENT_KEYS.names().filter(|key| AGENT_KEYS.is_security_setting(key));
-    let keys = keys.chain(SERVER_KEYS.names().filter(|key| restricts_server(key)));
+    let keys = keys.chain(SERVER_KEYS.names().filter(|key| SERVER_KEYS.is_security_setting(key)));
     let all = keys.chain(["basic-auth", "allow", "private"]);
     all.filter(|name| record.has_setting(name)).map(|name| format!("the setting {name}")).collect()
-}
-
-fn restricts_server(key: &str) -> bool {
-    SERVER_KEYS.is_security_setting(key) && key != SECURITY_LEVEL_KEY
-}
-
-/// Reads stored restrictions without the security level, so that the key can be removed.
-fn deserialize_restrictions<'de, D: Deserializer<'de>>(
-    from: D,
-) -> Result<BTreeSet<String>, D::Error> {
-    let mut restrictions = BTreeSet::<String>::deserialize(from)?;
-    restrictions.remove(SECURITY_LEVEL_KEY);
-    Ok(restrictions)
 }
 
 // The names of restrictions, which records store.
 const PASSWORD: &str = "password";
 const LOGIN: &str = "login";
 const ALLOWED_NETWORKS: &str = "allowed networks";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-
-    fn server(arguments: &[&str], restrictions: Option<&[&str]>) -> Record {
-        let protection = restrictions.map_or(
-            Value::Null,
-            |all| json!([{ "endpoint": "", "is_tcp": false, "service": "", "restrictions": all }]),
-        );
-        let record = json!({
-            "arguments": arguments, "directory": "/", "variables": [], "stop_seconds": 75,
-            "protection": protection,
-        });
-        serde_json::from_value(record).unwrap()
-    }
-
-    #[test]
-    fn removing_the_security_level_loses_no_restriction() {
-        let new = server(&["server"], Some(&[]));
-        let lost = |old| describe_lost_restrictions(&old, &[], &new, true).len();
-        assert_eq!(lost(server(&["server"], Some(&["security-level"]))), 0);
-        assert_eq!(lost(server(&["server", "--security-level=3"], None)), 0);
-        assert_eq!(lost(server(&["server"], Some(&["security-level", "state-dir"]))), 1);
-    }
-}
