@@ -345,9 +345,9 @@ pub fn event(event: &LogEvent) {
         LogEvent::EndpointClosed { endpoint, is_undeclared } => {
             let hint = if *is_undeclared {
                 "it is neither public nor protected; start the agent with --public or a \
-                    protection, or give the endpoint a rule"
+                 protection, or set a rule with access: public or a protection"
             } else {
-                "pico explain ENDPOINT shows the cause"
+                &format!("pico explain {endpoint} shows the cause")
             };
             warn!(target: PROCESS, %endpoint, hint, "endpoint closed");
         }

@@ -167,10 +167,10 @@ pub(super) fn describe_exceptions(
     let names = summarize(&Vec::from_iter(exceptions));
     Some(if wide.inherits() {
         format!(
-            "apart from a denylist, this rule does not apply to {names}; set inherit on their rules"
+            "apart from a denylist, this ruledoes not apply to {names}; set inherit on those rules"
         )
     } else {
-        format!("this rule does not apply to {names}; set inherit on this rule and on their rules")
+        format!("this rule does not apply to {names}; set inheriton this rule and on those")
     })
 }
 

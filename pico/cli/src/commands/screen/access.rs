@@ -49,8 +49,7 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
         return UDP_NEEDS_PORT_MESSAGE.into();
     }
     if has(Restriction::Blocked) {
-        return "nobody: the server's rule for this name rejects every client of this listener"
-            .into();
+        return "nobody: the server rejects every client of this listener".into();
     }
     let conditions = [
         (has(Restriction::Private), "with your token (private)"),

@@ -175,7 +175,7 @@ const ROWS: &[ListenerKey] = &[
         .place(Access, &[Http, Folder, Tcp], &[Agent, Listener]),
     key("access.public", "true|false", "false")
         .help(
-            "Declare that anyone may use the endpoint, which is otherwise closed unless it is \
+            "Declare that anyone may use an HTTP endpoint, which is otherwise closed unless it is \
              protected. The server's rules and tokens still apply",
         )
         .set_by_name(set_access)
