@@ -43,7 +43,7 @@ pub(super) struct Account {
     pub(super) key: Key,
     pub(super) url: Option<Url>,
     pub(super) created: u64,
-    /// A deactivated account also loses its URL, so that nodes of version 0.1.2 stop using it.
+    /// A deactivated account also loses its URL.
     #[serde(default)]
     pub(super) deactivated: bool,
 }

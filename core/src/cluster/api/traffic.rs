@@ -51,7 +51,7 @@ pub struct Row {
     pub endpoint: String,
     pub protocol: Text,
     pub urls: Vec<String>,
-    /// `None` for an offline endpoint, and from an older node.
+    /// `None` for an offline endpoint.
     pub access: Option<Vec<Text>>,
     pub undeclared: bool,
     pub upstreams: u64,

@@ -205,7 +205,7 @@ pub fn inside(bytes: &[u8]) -> Result<(InstanceId, Messages<'_>), Malformed> {
     Ok((from, Messages(cursor)))
 }
 
-/// Appends a Clock message, for which the released [`Message`] has no variant.
+/// Appends a Clock message, which [`Messages::clock`] reads.
 pub(super) fn put_clock(seq: u64, unix_time: UnixTime, out: &mut BytesMut) {
     let mut payload = BytesMut::new();
     payload.put_varint(seq).put_varint(unix_time.as_unix());

@@ -128,7 +128,6 @@ impl Log {
             out.write_count(agents.partition_point(|agent| **agent < *entry.agent));
             entry.encode(&mut out);
         }
-        // Nodes before version 0.1.3 ignore what follows the entries.
         if self.epoch > 0 {
             out.write_varint(self.epoch);
         }

@@ -44,13 +44,11 @@ pub struct TenantLimits {
 pub struct Credential {
     /// The hash of the token.
     pub hash: String,
-    /// `Connect` or `Manage`. [`Scope::Read`] is stored as `Connect` without endpoints, so that a
-    /// node of 0.1.3 allows nothing, but can still merge and delete the credential.
+    /// `Connect` or `Manage`. [`Scope::Read`] is stored as `Connect` without endpoints.
     pub scope: Scope,
     /// Patterns of the endpoints that the token covers.
     pub endpoints: Vec<String>,
-    /// Whether the token also covers the names that belong to no tenant. This is not a pattern in
-    /// `endpoints`, because a node of 0.1.3 would apply that pattern to other tenants' names too.
+    /// Whether the token also covers the names that belong to no tenant.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub plain_names: bool,
     /// When the token expires, in Unix seconds.

@@ -1,7 +1,7 @@
 //! The tokens of credentials (`spec/credentials.md`).
 //!
-//! A token has the form of a JWT, so that released agents can read its claims. A random secret
-//! takes the place of the signature.
+//! A token has the form of a JWT, so that agents can read its claims. A random secret takes the
+//! place of the signature.
 
 use super::{Credential, Scope};
 use crate::access::auth::CREDENTIAL_ISSUER;

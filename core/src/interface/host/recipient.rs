@@ -39,8 +39,7 @@ impl Recipient {
         Self::Tokens,
     ];
 
-    /// Returns the recipient's own address. [`Address`] is released and cannot gain variants, so
-    /// the highest worker IDs are reserved for this purpose.
+    /// Returns the recipient's own [`Address`]. The highest worker IDs are reserved for these.
     pub const fn address(self) -> Address {
         let index = match self {
             Self::Storage => 0,

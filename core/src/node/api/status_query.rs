@@ -76,7 +76,7 @@ impl StatusQuery {
         let is_selected = |id: &EndpointId| filter.includes(&RouteKey::decode(id.clone()).id);
         self.is_outside_tenant = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));
         let (mut data, workers) = node.status_part(&self.query, filter);
-        if let ControlPlaneData::Metrics(_, Some(metrics)) = &mut data {
+        if let ControlPlaneData::Metrics(_, metrics) = &mut data {
             let mut part = self.problems.take().unwrap_or_default();
             Problems::UNNAMED.gather_node(node, cx, &mut part);
             metrics.problems = Problems::UNNAMED.list(node, cx, &part).problems;
@@ -149,10 +149,6 @@ impl StatusQuery {
                     tunnel.health = health.get(&tunnel.id).copied().unwrap_or_default();
                 }
                 StatusReport::Tunnels(list)
-            }
-            // The released control plane does not report the health of tunnels.
-            (ControlPlaneData::Nothing, Query::Tunnels(paging)) => {
-                StatusReport::Tunnels(merge_tunnel_pages(self.worker_parts, paging.limit, silent))
             }
             (ControlPlaneData::Nothing, Query::Revoke(revocation)) => StatusReport::Revoked(
                 revocation,

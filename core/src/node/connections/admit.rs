@@ -205,7 +205,7 @@ pub(in crate::node) fn relayed_call_endpoint(head: &RequestHead) -> Result<Route
         }
         (None, _) => return Err(Reason::MissingEndpoint),
     };
-    // Nodes of version 0.1.0 forward an HTTP request that names a TCP endpoint's routing key.
+    // An HTTP request must not reach a TCP endpoint by naming its routing key.
     let is_match = endpoint.protocol == Protocol::from_request(head);
     if is_match { Ok(endpoint) } else { Err(Reason::NotImplemented) }
 }

@@ -42,17 +42,6 @@ pub(super) fn refute_own(records: &mut records::Machine, me: &Member, record: &R
     }
 }
 
-/// Deletes the departure of a node that has been found at `addr`, because nodes before version
-/// 0.1.5 do not refute their own. Returns whether the records have changed.
-pub(super) fn refute_for_peer(records: &mut records::Machine, addr: SocketAddr) -> bool {
-    let address = addr.to_string();
-    let is_vacated = departures::is_vacated(records, &address);
-    if is_vacated {
-        delete(records, address.as_bytes());
-    }
-    is_vacated
-}
-
 fn delete(records: &mut records::Machine, key: &[u8]) {
     let deleted = records.delete(Kind::DEPARTURE, key);
     debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
@@ -70,7 +59,7 @@ mod tests {
     use crate::node::control_plane::test_kit::{address, empty_records, member_config};
 
     #[test]
-    fn previous_address_is_vacated_until_a_node_is_found_there() {
+    fn previous_address_is_vacated() {
         let settings = member_config().gossip;
         let first = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1)).me().clone();
         let moved = Member { addr: address(2), ..first.clone() };
@@ -80,7 +69,5 @@ mod tests {
         assert!(!retire_previous_run(&mut records, &first));
         assert!(retire_previous_run(&mut records, &moved));
         assert!(departures::is_vacated(&records, &first.addr.to_string()));
-        assert!(refute_for_peer(&mut records, first.addr));
-        assert!(!departures::is_vacated(&records, &first.addr.to_string()));
     }
 }

@@ -270,9 +270,6 @@ impl ControlPlane {
         if self.lifecycle.is_serving() {
             self.membership.on_member_found(self.io.now(), addr, &self.records);
         }
-        if departures::refute_for_peer(&mut self.records, addr) {
-            self.pump_records();
-        }
         self.retire_previous_run();
     }
 

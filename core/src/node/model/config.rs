@@ -443,7 +443,7 @@ pub enum Trial {
     IfUnconfigured,
     /// With any configuration, as in a local cluster for tests.
     Always,
-    /// With no configuration.
+    /// Not even without a configuration.
     Never,
 }
 

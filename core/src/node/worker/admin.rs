@@ -114,7 +114,7 @@ impl Worker {
                 // A port can be bound to an internal address.
                 address.set_ip(Ipv4Addr::UNSPECIFIED.into());
             }
-            if let StatusReport::Metrics(_, Some(metrics), _) = report {
+            if let StatusReport::Metrics(_, metrics, _) = report {
                 metrics.fixed_ports.push((address, id));
             } else if let StatusReport::Endpoint(detail) = report
                 && detail.summary.endpoint.protocol == Protocol::Tcp

@@ -11,8 +11,7 @@ pub(super) const CREDIT: u8 = 4;
 pub(super) const RELEASE: u8 = 5;
 pub(super) const PING: u8 = 6;
 
-/// The value of a RELEASE that pins a connection to its call. Version 0.1.3 ignores this record,
-/// but would end the connection at a new type.
+/// The value of a RELEASE that pins a connection to its call.
 pub(super) const RELEASE_VALUE_PIN: u32 = 0;
 
 /// The length of a record's type and value.

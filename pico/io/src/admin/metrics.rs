@@ -24,10 +24,10 @@ use std::fmt::Result;
 /// Encodes `metrics` in the given exposition format.
 pub(super) fn write(
     metrics: &Metrics,
-    control_plane: Option<&ControlPlaneMetrics>,
+    control_plane: &ControlPlaneMetrics,
     format: Format,
 ) -> RenderedPage {
-    encode(MetricsCollector(metrics.clone(), control_plane.cloned()), format)
+    encode(MetricsCollector(metrics.clone(), control_plane.clone()), format)
 }
 
 /// Encodes the metrics of `collector` in the given exposition format.
@@ -49,7 +49,7 @@ const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct MetricsCollector(Metrics, Option<ControlPlaneMetrics>);
+struct MetricsCollector(Metrics, ControlPlaneMetrics);
 
 impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
@@ -58,16 +58,15 @@ impl Collector for MetricsCollector {
         self.encode_requests(&mut page)?;
         self.encode_connections(&mut page)?;
         self.encode_calls(&mut page)?;
-        if let Some(control_plane) = &self.1 {
-            page.memory("pico_memory", &control_plane.memory)?;
-            encode_health(&mut page, &control_plane.health)?;
-            encode_revocations(&mut page, control_plane)?;
-            encode_membership(&mut page, control_plane)?;
-            encode_fixed_ports(&mut page, control_plane)?;
-            problems::write(&mut page, &control_plane.problems)?;
-            acme::write(&mut page, &control_plane.acme)?;
-            endpoints::write(&mut page, &control_plane.traffic)?;
-        }
+        let control_plane = &self.1;
+        page.memory("pico_memory", &control_plane.memory)?;
+        encode_health(&mut page, &control_plane.health)?;
+        encode_revocations(&mut page, control_plane)?;
+        encode_membership(&mut page, control_plane)?;
+        encode_fixed_ports(&mut page, control_plane)?;
+        problems::write(&mut page, &control_plane.problems)?;
+        acme::write(&mut page, &control_plane.acme)?;
+        endpoints::write(&mut page, &control_plane.traffic)?;
         encode_cluster(&mut page, &self.0.numbers.gossip)
     }
 }
@@ -147,7 +146,7 @@ impl MetricsCollector {
             seconds since the Unix epoch.";
         let name = "pico_certificate_renew_by";
         let mut overdue = page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-        for (port, at) in self.1.iter().flat_map(|control_plane| &control_plane.renew_by) {
+        for (port, at) in &self.1.renew_by {
             overdue.encode_family(&[("port", *port)])?.encode_gauge(at)?;
         }
         let help = "Files that failed to reload. The log says what remains in effect.";

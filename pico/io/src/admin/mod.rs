@@ -37,7 +37,7 @@ pub fn render(page: AdminPage<'_>) -> RenderedPage {
             RenderedPage { kind: "application/json", bytes: static_bytes(OPENAPI_JSON) }
         }
         AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
-            metrics::write(metrics, control_plane.as_deref(), *format)
+            metrics::write(metrics, control_plane, *format)
         }
         AdminPage::Report(node, report) => json::write(node, report),
     }

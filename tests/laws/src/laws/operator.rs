@@ -51,11 +51,7 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
                 gossip: gossip_status(),
             };
             let metrics = Metrics { about, tally: counters, workers: 4, silent, numbers };
-            report(StatusReport::Metrics(
-                Box::new(metrics),
-                Some(Box::default()),
-                Format::Prometheus,
-            ))
+            report(StatusReport::Metrics(Box::new(metrics), Box::default(), Format::Prometheus))
         }
         Said::Tunnels => report(StatusReport::Tunnels(Listing {
             total: 0,

@@ -291,7 +291,7 @@ fn parse_status_query(
     let query = parse(&mut parameters);
     let tenant = parameters.take_tenant(target.for_tenants)?;
     parameters.reject_unknown()?;
-    // No valid value needs encoding, and older nodes do not decode these queries.
+    // No valid value needs encoding.
     if target.query.contains(['%', '+']) {
         return Err(Reason::InvalidQuery);
     }

@@ -27,7 +27,7 @@ impl Completeness {
                 })
         };
         let days = Watermark::all(tx.records).filter(is_current).map(|watermark| watermark.day);
-        // Nodes of version 0.1.3 have no watermark.
+        // A missing node may not have written a watermark yet.
         let absent_since = node.roster.missing.iter().filter_map(|missing| missing.since);
         let silent = absent_since.map(|since| day_at(node.now.since(since).as_secs()));
         let mut open_day = days.chain(silent).fold(day_at(0), u64::min);

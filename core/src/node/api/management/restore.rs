@@ -63,10 +63,7 @@ pub(super) fn verify_page(tx: &Transaction<'_>, page: &BackupPage) -> Result<Vec
         let (field, why) = why.split_once(": ").unwrap_or(("body", why));
         Error::invalid(field, why)
     })?;
-    let is_wildcard = |record: &Record| record.kind == Kind::DOMAIN && record.key.starts_with(b"*");
-    if records.iter().any(|record| record.kind == Kind::PORT || is_wildcard(record)) {
-        tx.require_object_support()?;
-    } else if records.iter().any(|record| record.kind.is_managed_object()) {
+    if records.iter().any(|record| record.kind.is_managed_object()) {
         tx.require_object_support()?;
     }
     Ok(records)

@@ -24,10 +24,9 @@ impl NodeView<'_> {
         tenant: TenantFilter<'_>,
     ) -> (ControlPlaneData, u16) {
         let part = match query {
-            Query::Metrics => ControlPlaneData::Metrics(
-                Box::new(self.node_status()),
-                Some(Box::new(self.metrics())),
-            ),
+            Query::Metrics => {
+                ControlPlaneData::Metrics(Box::new(self.node_status()), Box::new(self.metrics()))
+            }
             Query::Gossip => ControlPlaneData::Gossip(Box::new(self.node_status())),
             Query::Nodes(paging) => ControlPlaneData::Nodes(self.node_rows(paging)),
             Query::Endpoints(paging) => {

@@ -23,7 +23,7 @@ struct NodeConditions {
     has_stuck_worker: bool,
     tunnels: u64,
     lost_tunnels: u64,
-    /// The ages of the losses in seconds, with the number of each age. Older nodes report none.
+    /// The ages of the losses in seconds, with the number of each age.
     losses_by_age: Vec<(u64, u64)>,
     /// The live nodes to which this node's TCP connections fail.
     unreachable_nodes: Vec<String>,

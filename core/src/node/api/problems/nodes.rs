@@ -67,7 +67,7 @@ pub(super) fn describe_seed_route(advertised: IpAddr, source: IpAddr) -> String 
     )
 }
 
-/// Adds the problems that the node `name` reports about itself. Older nodes report no `files`.
+/// Adds the problems that the node `name` reports about itself.
 pub(super) fn check_health(
     list: &mut List,
     name: &str,

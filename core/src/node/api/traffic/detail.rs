@@ -22,7 +22,7 @@ pub(in crate::node) struct DetailQuery {
     fallback_keys: Vec<RouteKey>,
 }
 
-/// The parts for a query's key and for its fallbacks. Version 0.1.3 exchanges only the first two.
+/// The parts for a query's key and for its fallbacks.
 #[derive(Clone, Default, Debug, Serialize, serde::Deserialize)]
 pub(in crate::node) struct Parts(
     TrafficPart,

@@ -1,6 +1,6 @@
-//! The parts of a session's identity that nodes of version 0.1.3 do not know.
+//! The optional parts of a session's identity.
 //!
-//! Those nodes read groups up to the end of a session, so the extension has the form of a group.
+//! Groups extend to the end of a session, so the extension has the form of a group.
 //! It is longer than any name, so no list can match it and no provider can forge it.
 
 use super::session::{NAME_MAX, decode_string};

@@ -32,7 +32,7 @@ pub(crate) enum WorkerData {
 #[derive(Clone, Debug)]
 pub(crate) enum ControlPlaneData {
     /// Node-wide values for the metrics.
-    Metrics(Box<NodeStatus>, Option<Box<ControlPlaneMetrics>>),
+    Metrics(Box<NodeStatus>, Box<ControlPlaneMetrics>),
     /// One page of the cluster's nodes.
     Nodes(Listing<NodeEntry>),
     /// One page of the endpoints.
@@ -52,9 +52,8 @@ pub(crate) enum ControlPlaneData {
 /// The complete result of a status query.
 #[derive(Clone, Debug)]
 pub enum StatusReport {
-    /// All metrics, and the format to render them in. The released machines do not report
-    /// [`ControlPlaneMetrics`].
-    Metrics(Box<Metrics>, Option<Box<ControlPlaneMetrics>>, Format),
+    /// All metrics, and the format to render them in.
+    Metrics(Box<Metrics>, Box<ControlPlaneMetrics>, Format),
     /// One page of the cluster's nodes.
     Nodes(Listing<NodeEntry>),
     /// One page of the endpoints served anywhere in the cluster.

@@ -65,8 +65,8 @@ impl Stage {
                 }
                 self.end(AttemptOutcome::Failure, AttemptEnd::FastFailure)
             }
-            // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
-            // node of version 0.1.2 has relayed. It limits the target, but must not eject it.
+            // `ConnectionLost` can mean a lost route or an aborted body. It limits the target, but
+            // must not eject it.
             (_, StreamEvent::Reset(_)) => {
                 self.end(AttemptOutcome::Unknown, AttemptEnd::FastFailure)
             }
