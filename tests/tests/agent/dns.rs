@@ -3,9 +3,8 @@
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
 use pico_core::Reason;
 use pico_core::agent::{HealthCheck, HealthProbe, ListenerOptions, TcpOptions};
-use pico_core::host::{Fault, Host as _, Input};
+use pico_core::host::{Fault, Input};
 use pico_core::id::ConnId;
-use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::net::SocketAddr;
@@ -85,7 +84,7 @@ fn requests_do_not_wait_while_dns_is_down() {
             let local = connect(&mut rig, 1);
             answered(&mut rig, &mut node, local, call);
         }
-        let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();
+        let events = rig.take_events(|event| matches!(event, LogEvent::LookupFailed { .. }));
         assert!(
             matches!(&events[..], [LogEvent::LookupFailed { host, .. }] if host == "service.test")
         );
@@ -232,7 +231,13 @@ fn first_health_check_passes_a_silent_address_and_spares_requests_the_delay() {
     let (conn, working) = rig.dials.pop_back().expect("a second dial");
     assert_ne!(working, silent);
     rig.connect(conn);
-    assert!(matches!(rig.agent.poll_event(), Some(LogEvent::ServiceHealthy { first: true, .. })));
+    assert!(matches!(
+        rig.take_events(|event| matches!(
+            event,
+            LogEvent::ServiceHealthy { .. } | LogEvent::ServiceUnhealthy { .. }
+        ))[..],
+        [LogEvent::ServiceHealthy { first: true, .. }]
+    ));
     node.call(&mut rig, "GET", &[], true);
     assert_eq!(last_dial(&rig), working);
 }

@@ -6,13 +6,12 @@ use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
 use pico_core::agent::{ListenerId, Message, Options};
 use pico_core::endpoints::{Authentication, EndpointPattern, PathPattern, Rule};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::host::{Host as _, Input};
+use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId, WorkerId};
 use pico_core::internal::agent::{HeaderRule, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
 use pico_core::internal::rules::{Key, RuleKeys};
-use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Reason, UnixTime};
@@ -181,8 +180,8 @@ impl Site {
         self.rig.input(Input::Letter(message.unwrap()));
     }
 
-    fn events(&mut self) -> Vec<Event> {
-        std::iter::from_fn(|| self.rig.agent.poll_event()).collect()
+    fn events(&mut self) -> Vec<LogEvent> {
+        self.rig.take_log_events()
     }
 
     /// Returns the inspector's unmasked view of the first `count` requests.
@@ -435,6 +434,16 @@ fn reload_closes_the_websockets_of_removed_users() {
 }
 
 #[test]
+fn first_allowlist_replaces_the_tunnel_and_keeps_an_admitted_websocket() {
+    let mut site = Site::start(options(None));
+    let socket = site.websocket("x-pico-client: 192.0.2.7");
+    site.reload(restricted_by("networks", "192.0.2.7"));
+    let mut successor = site.rig.online();
+    site.rig.pass([&mut site.node, &mut successor], 120);
+    assert!(site.node.peer_drains && !site.has_closed(socket));
+}
+
+#[test]
 fn reload_keeps_the_tunnel_and_closes_only_the_websockets_that_it_refuses() {
     for (key, admitting, refusing) in [
         ("deny-networks", "192.0.2.8", "192.0.2.7"),
@@ -603,22 +612,12 @@ fn agent_reports_its_restrictions() {
 }
 
 #[test]
-fn refused_by_includes_the_key_only_on_request() {
-    for (with_key, expected) in [(false, "access"), (true, "access, key users")] {
-        let mut options = with_password();
-        options.log_refused_keys = with_key;
-        let mut rig = Rig::new(options);
-        let conn = rig.dialed(SERVER);
-        rig.connect(conn);
-        let mut node = Node::accept_with(&mut rig, conn, 0, &[]);
-        node.pump(&mut rig);
-        let mut site = Site { rig, node };
-        site.ask("GET", "/", &[]);
-        assert!(site.rig.log_events.iter().any(|event| {
-            matches!(event, LogEvent::Request(request)
-                if request.refused_by.as_deref() == Some(expected))
-        }));
-    }
+fn request_log_names_the_key_that_has_refused() {
+    let mut site = Site::start(with_password());
+    site.ask("GET", "/", &[]);
+    let Some(LogEvent::Request(request)) = site.rig.log_events.last() else { panic!("no request") };
+    let refuser = request.refused_by.as_ref().unwrap();
+    assert_eq!((&*refuser.name, refuser.key), ("access", Some("users")));
 }
 
 fn with_public_hooks(mut options: Options) -> Options {

@@ -6,9 +6,9 @@ use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, settings};
 use pico_core::agent::{
     HealthCheck, HealthProbe, HostHeader, ListenerId, Message, Options, Protocol,
 };
-use pico_core::host::{Fault, Host as _, Input, Transport};
+use pico_core::host::{Fault, Input, Transport};
 use pico_core::id::ConnId;
-use pico_core::log_event::{Event, HealthFailure};
+use pico_core::log_event::{HealthFailure, LogEvent};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -52,7 +52,17 @@ fn changes(rig: &mut Rig) -> Vec<Option<HealthFailure>> {
         assert!(matches!(event, LogEvent::ServiceHealthy { .. }), "{event:?}");
         None
     };
-    std::iter::from_fn(|| rig.agent.poll_event()).map(change).collect()
+    rig.take_events(|event| {
+        matches!(
+            event,
+            LogEvent::ServiceHealthy { .. }
+                | LogEvent::ServiceUnhealthy { .. }
+                | LogEvent::HealthCheckStopped { .. }
+        )
+    })
+    .into_iter()
+    .map(change)
+    .collect()
 }
 
 fn online(options: Options) -> (Rig, Node) {
@@ -151,7 +161,16 @@ fn http_listener_stops_checking_mysql() {
         let conn = accept(&mut rig);
         rig.receive(conn, b"\x4a\0\0\0\x0a8.4.0\0");
         rig.wait(INTERVAL * 3);
-        let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
+        let last = rig
+            .take_events(|event| {
+                matches!(
+                    event,
+                    LogEvent::ServiceHealthy { .. }
+                        | LogEvent::ServiceUnhealthy { .. }
+                        | LogEvent::HealthCheckStopped { .. }
+                )
+            })
+            .pop();
         assert!(rig.dials.is_empty() && matches!(last, Some(LogEvent::HealthCheckStopped { .. })));
     }
 }

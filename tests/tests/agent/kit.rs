@@ -209,6 +209,11 @@ impl Rig {
         String::from_utf8_lossy(&self.out.remove(&conn).unwrap_or_default()).into_owned()
     }
 
+    /// Takes the log events for which `is_wanted` returns `true`.
+    pub fn take_events(&mut self, is_wanted: impl Fn(&LogEvent) -> bool) -> Vec<LogEvent> {
+        self.log_events.extract_if(.., |event| is_wanted(event)).collect()
+    }
+
     pub fn take_log_events(&mut self) -> Vec<LogEvent> {
         std::mem::take(&mut self.log_events)
     }

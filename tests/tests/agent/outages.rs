@@ -91,6 +91,7 @@ fn congested_tunnel_is_kept_and_causes_only_one_dial() {
         rig.wait(Duration::from_secs(17));
         assert!(rig.dials.is_empty() && !node.peer_drains);
     }
+    rig.take_events(|event| matches!(event, LogEvent::TunnelStalled { .. }));
     assert!(matches!(rig.log_events[..], [LogEvent::Online { .. }]), "{:?}", rig.log_events);
 }
 
@@ -100,7 +101,11 @@ fn session_survives_an_outage_while_the_listener_is_offline() {
     rig.stuck.push(node.conn);
     rig.receive(local, b"ping");
     rig.wait(Duration::from_secs(20));
-    assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
+    let events = rig.take_log_events();
+    assert!(
+        matches!(events[..], [LogEvent::TunnelStalled { .. }, LogEvent::Offline { .. }]),
+        "{events:?}"
+    );
     rig.wait(Duration::from_secs(170));
     let stale = node.call(&mut rig, "POST", &[], true);
     rig.stuck.clear();

@@ -206,6 +206,8 @@ fn racing_two_addresses_of_one_node_keeps_one_tunnel() {
             assert!(rig.closed.contains(&same.conn));
         }
         pass(&mut rig, &mut first, 600);
+        // The test leaves later DNS lookups unanswered.
+        rig.take_events(|event| matches!(event, LogEvent::LookupFailed { .. }));
         assert_eq!((rig.dials.len(), rig.take_log_events()), (0, Vec::new()));
     }
 }

@@ -5,7 +5,7 @@
 use crate::agent::kit::{Rig, SERVER, SERVICE, settings};
 use pico_core::agent::BearerToken;
 use pico_core::host::{Fault, Input};
-use pico_core::log_event::{DisconnectReason, LogEvent};
+use pico_core::log_event::{DisconnectReason, LogEvent, ProxyError};
 use pico_core::rpc;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -84,6 +84,7 @@ fn permanent_refusals_stop_the_listener_and_temporary_ones_are_retried() {
 
 #[test]
 fn refusal_without_a_complete_error_code_is_retried() {
+    let by_gateway = DisconnectReason::Fault(Fault::Proxy(ProxyError::Status(401)));
     for how in ["eof", "lost", "silence"] {
         let mut rig = Rig::new(settings(&["a"]));
         let conn = rig.answer("HTTP/1.1 401 No\r\nContent-Length: 99\r\n\r\n{\"code\":\"unau");
@@ -96,7 +97,7 @@ fn refusal_without_a_complete_error_code_is_retried() {
         assert!(
             matches!(
                 log_events[..],
-                [LogEvent::Offline { why: DisconnectReason::Status(401), .. }]
+                [LogEvent::Offline { why, .. }] if why == by_gateway
             ),
             "{log_events:?}"
         );
@@ -121,14 +122,13 @@ fn refusal_is_permanent_only_if_its_body_has_picos_error_format() {
 
 #[test]
 fn denial_by_a_gateway_is_reported_as_a_proxy_error_with_the_usual_backoff() {
-    use pico_core::log_event::ProxyError;
     for status in [401, 403] {
         let by_gateway = DisconnectReason::Fault(Fault::Proxy(ProxyError::Status(status)));
         for (body, expected) in
             [("<html>", by_gateway), (r#"{"code":"forbidden"}"#, DisconnectReason::Status(status))]
         {
             let mut options = settings(&["a"]);
-            (options.report_gateways, options.can_refresh_token) = (true, true);
+            options.can_refresh_token = true;
             let (mut rig, length) = (Rig::new(options), body.len());
             rig.answer(&format!("HTTP/1.1 {status} No\r\nContent-Length: {length}\r\n\r\n{body}"));
             let log_events = rig.take_log_events();
@@ -214,7 +214,7 @@ fn handshake_with_a_silent_server_times_out() {
     rig.wait(Duration::from_secs(10));
     assert!(rig.closed.contains(&conn));
     let log_events = rig.take_log_events();
-    let timed = DisconnectReason::Fault(Fault::TimedOut);
+    let timed = DisconnectReason::HandshakeTimeout;
     assert!(
         matches!(log_events[..], [LogEvent::Offline { why, .. }] if why == timed),
         "{log_events:?}"

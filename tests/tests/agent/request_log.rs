@@ -1,9 +1,7 @@
 //! The agent's request log.
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
-use pico_core::host::Host as _;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
@@ -81,8 +79,8 @@ fn full_tunnel_is_logged_with_the_agents_limit() {
     let mut node = rig.online();
     for expected in [None, Some("connect.limit.streams")] {
         node.call(&mut rig, "GET", &[], true);
-        let mut events = std::iter::from_fn(|| rig.agent.poll_event());
-        let key = events.find_map(|event| {
+        let events = rig.take_log_events();
+        let key = events.into_iter().find_map(|event| {
             if let LogEvent::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
         });
         assert_eq!(key, expected);

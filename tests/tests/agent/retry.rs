@@ -37,7 +37,8 @@ fn unreachable_service_resets_calls_and_is_logged_once_per_outage() {
     rig.pass([&mut node], 5);
     assert!(rig.closed.contains(&local), "the dial times out");
     assert_eq!(node.heard(call), ["ServiceUnreachable false"]);
-    assert_eq!(rig.take_log_events().len(), 1, "the second outage is logged");
+    let outages = rig.take_events(|event| matches!(event, LogEvent::ServiceUnreachable { .. }));
+    assert_eq!(outages.len(), 1, "the second outage is logged");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use pico_core::agent::{
 };
 use pico_core::endpoints::PathPattern;
 use pico_core::head::{Fields, RequestHead};
-use pico_core::host::{Fault, Host as _, Input};
+use pico_core::host::{Fault, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::log_event::LogEvent;
@@ -256,7 +256,7 @@ fn dead_route_is_named_in_the_log_and_leaves_the_listener_healthy() {
         }
     });
     assert_eq!(services.collect::<Vec<_>>(), ["127.0.0.1:8000"]);
-    let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();
+    let events = rig.take_log_events();
     assert!(!format!("{events:?}").contains("Unhealthy") && rig.dials.is_empty(), "{events:?}");
 }
 

@@ -3,10 +3,9 @@
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tunnels};
 use pico_core::agent::{ListenerId, Message, Options};
-use pico_core::host::Host as _;
 use pico_core::id::InstanceId;
-use pico_core::internal::status::ShortcutKind;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
+use pico_core::log_event::ShortcutKind;
 use pico_core::rpc::{Input, Reset, StreamEvent};
 use pico_core::{Reason, host};
 use std::time::Duration;
@@ -30,6 +29,10 @@ fn opened() -> (Rig, Node, Node) {
     let mut first = rig.reach(FIRST.0);
     first.pump(&mut rig);
     (rig, holder, first)
+}
+
+const fn is_about_shortcut(event: &LogEvent) -> bool {
+    matches!(event, LogEvent::ShortcutOpened { .. } | LogEvent::ShortcutClosed { .. })
 }
 
 #[test]
@@ -70,6 +73,7 @@ fn refused_or_lost_shortcut_does_not_affect_the_regular_tunnel() {
     holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
     rig.answer("HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}");
     rig.pass([&mut holder], 90);
+    assert_eq!(rig.take_events(is_about_shortcut).len(), 2);
     assert!(
         rig.dials.is_empty() && rig.log_events.is_empty() && !holder.closed,
         "{:?}",
@@ -181,10 +185,10 @@ fn shortcut_opening_and_closing_are_each_reported_once() {
     for (node, kind) in [(FIRST.0, ShortcutKind::Direct), (2, ShortcutKind::Spliced)] {
         let (mut rig, mut holder) = offered(settings(&["a"]));
         (0..4).for_each(|_| rig.reach(2).pump(&mut rig));
-        assert_eq!(rig.agent.poll_event(), None);
+        assert_eq!(rig.take_events(is_about_shortcut), []);
         let mut first = rig.reach(node);
         rig.pass([&mut holder, &mut first], 70);
-        let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();
+        let events = rig.take_events(is_about_shortcut);
         let [
             LogEvent::ShortcutOpened { shortcut: opened, .. },
             LogEvent::ShortcutClosed { shortcut, reason, .. },

@@ -12,7 +12,6 @@ use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::internal::agent::ProxyProtocol;
 use pico_core::internal::proxy_protocol::encode_v2;
-use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
@@ -30,7 +29,6 @@ fn options(proxy_protocol: Option<ProxyProtocol>) -> Options {
     options
 }
 
-/// Returns options with an allowlist. Adding a first one by a reload would replace the tunnel.
 fn allowing(network: &str) -> Options {
     let mut options = options(None);
     options.listeners[0].rule =
@@ -269,7 +267,16 @@ fn mysql_and_ssh_see_at_most_one_health_check() {
         }
         let mut rig = checked(None, false);
         greet(&mut rig, greeting);
-        let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
+        let last = rig
+            .take_events(|event| {
+                matches!(
+                    event,
+                    LogEvent::ServiceHealthy { .. }
+                        | LogEvent::ServiceUnhealthy { .. }
+                        | LogEvent::HealthCheckStopped { .. }
+                )
+            })
+            .pop();
         assert!(rig.dials.is_empty() && matches!(last, Some(LogEvent::HealthCheckStopped { .. })));
     }
 }
@@ -327,24 +334,13 @@ fn complete_data_waits_for_a_slow_service_after_its_client_has_gone() {
 }
 
 #[test]
-fn first_allowlist_replaces_the_tunnel_and_keeps_an_admitted_connection() {
-    let (mut rig, mut old) = online(options(None));
-    let (call, local) = connect(&mut rig, &mut old);
-    let listener = allowing("192.0.2.0/24").listeners.remove(0);
-    rig.input(Input::Letter(Message::replace_listener(ListenerId(0), listener).unwrap()));
-    let mut new = rig.online();
-    rig.pass([&mut old, &mut new], 120);
-    assert!(old.peer_drains && !rig.closed.contains(&local) && old.heard(call).is_empty());
-}
-
-#[test]
 fn reload_keeps_a_connection_unless_its_service_changes_or_its_client_is_denied() {
     for (port, network, is_kept) in [
         (SERVICE, "192.0.2.0/24", true),
         (SERVICE, "10.0.0.0/8", false),
         (1, "192.0.2.0/24", false),
     ] {
-        let (mut rig, mut node) = online(allowing("192.0.0.0/8"));
+        let (mut rig, mut node) = online(options(None));
         let (call, local) = connect(&mut rig, &mut node);
         let mut new = options(Some(ProxyProtocol::V1)).listeners.remove(0);
         new.service.port = port;

@@ -76,7 +76,7 @@ fn member(instance: u64) -> Member {
         addr: addr(instance),
         versions: (1, 1),
         id: NodeId::parse(format!("node-{instance}").as_bytes()).unwrap(),
-        notes: Vec::new(),
+        metadata: Vec::new(),
     }
 }
 
@@ -84,16 +84,8 @@ fn machine(instance: u64, keys: &[u8]) -> Machine {
     let Member { boot: instance, generation, addr, id, .. } = member(instance);
     let (cluster, keys, metadata, timing) =
         ("pico".into(), keyring(keys), Vec::new(), Timing::default());
-    let settings = Settings {
-        cluster,
-        keys,
-        boot: instance,
-        generation,
-        id,
-        addr,
-        notes: metadata,
-        pace: timing,
-    };
+    let settings =
+        Settings { cluster, keys, boot: instance, generation, id, addr, metadata, timing };
     Machine::new(NOW, settings, &Seed::from_u64(instance.0))
 }
 

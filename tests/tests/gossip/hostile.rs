@@ -272,8 +272,8 @@ fn generation_too_far_in_the_future_is_rejected() {
         generation: TOP,
         id: named(ME.0).id,
         addr: addr(1),
-        notes: Vec::new(),
-        pace: Timing::default(),
+        metadata: Vec::new(),
+        timing: Timing::default(),
     };
     let seed = pico_core::Seed::from_u64(1);
     let ahead = pico_core::gossip::Machine::new(node.now, settings, &seed);
@@ -343,7 +343,7 @@ fn largest_member_record_is_still_gossiped() {
         generation: GENERATION_MAX,
         incarnation: TOP,
         addr: "[2001:db8::7]:8003".parse().unwrap(),
-        notes: metadata,
+        metadata,
         ..named(3)
     };
     node.hear(&friend, &[Message::Member(friend.clone())]);

@@ -32,7 +32,7 @@ pub fn member(instance: u64, name: &str) -> Member {
         addr: addr(u16::try_from(instance % 60_000 + 1).unwrap()),
         versions: (1, 1),
         id: NodeId::parse(name.as_bytes()).unwrap(),
-        notes: Vec::new(),
+        metadata: Vec::new(),
     }
 }
 
@@ -59,8 +59,8 @@ impl Node {
             generation,
             id,
             addr,
-            notes: metadata,
-            pace: timing,
+            metadata,
+            timing,
         };
         Self { gossip: Machine::new(now, settings, &Seed::from_u64(1)), now }
     }

@@ -132,16 +132,8 @@ fn show(message: &Message) -> String {
 }
 
 fn show_member(member: &Member) -> String {
-    let Member {
-        boot: instance,
-        generation,
-        incarnation,
-        state,
-        addr,
-        versions,
-        id,
-        notes: metadata,
-    } = member;
+    let Member { boot: instance, generation, incarnation, state, addr, versions, id, metadata } =
+        member;
     let (state, (low, high)) = (word(*state), versions);
     let all = format!(
         "member {:016x} {generation} {incarnation} {state} {addr} {low}-{high} {id}",

@@ -181,9 +181,8 @@ fn routing_table_iterates_in_name_order_from_any_cursor() {
         let mut names = names.to_vec();
         names.sort();
         assert_eq!(routes.len(), names.len());
-        assert!(routes.after(None).map(|(id, _)| id).eq(names.iter().map(|key| &key.id)));
-        let rest = routes.after(Some(&names[700].id)).map(|(id, _)| id);
-        assert!(rest.eq(names[701..].iter().map(|key| &key.id)));
+        assert!(routes.keys_after(None).eq(&names));
+        assert!(routes.keys_after(Some(&names[700])).eq(&names[701..]));
         assert!(names.iter().all(|name| routes.upstreams(name) == [upstream]));
     }
     assert!(names.iter().take(5_000).all(|name| routes.upstreams(name).is_empty()));

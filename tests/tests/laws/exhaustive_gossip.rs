@@ -33,8 +33,8 @@ fn machine(now: Instant, node: usize) -> Machine {
         generation: 10,
         id: name(node),
         addr: addr(node),
-        notes: Vec::new(),
-        pace: Timing::default(),
+        metadata: Vec::new(),
+        timing: Timing::default(),
     };
     Machine::new(now, settings, &Seed::from_u64(u64::try_from(node).unwrap()))
 }
@@ -60,7 +60,7 @@ fn saying(choices: &mut Choices, runs: usize) -> Member {
         addr: addr(3),
         versions: (1, 1),
         id: name(3),
-        notes: Vec::new(),
+        metadata: Vec::new(),
     }
 }
 

@@ -14,14 +14,13 @@ fn harnesses_use_the_default_configuration_of_the_binary() {
         *address = ([127, 0, 0, 1], 0).into();
     }
     // `pico server` takes the same steps.
-    server.log_refused_keys();
     let mut shipped =
         Plan::bind(server, Arc::new(|_| {})).unwrap().expecting_agents().node_config();
     shipped.proxy_address = Some(proxy_address);
 
-    let mut tested = defaults::node_config(shipped.gossip.clone().unwrap());
+    let mut tested = defaults::node_config(shipped.gossip.clone());
     // A harness never runs a trial server.
-    tested.security_level = shipped.security_level;
+    tested.trial = shipped.trial;
     // These values depend on the machine and on the time.
     tested.workers = shipped.workers;
     tested.quotas.workers = shipped.workers;

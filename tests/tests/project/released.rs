@@ -27,8 +27,12 @@ fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Ru
     now.extend(told_by_a_node(on));
     now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.codes().code)));
     let released = fs::read_to_string(LIST).expect("released.txt is readable");
-    let hidden: Vec<&str> =
-        released.lines().filter(|line| !now.contains(*line) && is_hidden_flag(on, line)).collect();
+    let hidden: Vec<&str> = released
+        .lines()
+        .filter(|line| {
+            !now.contains(*line) && (is_hidden_flag(on, line) || is_hidden_key(on, line))
+        })
+        .collect();
     now.extend(hidden.into_iter().map(String::from));
     let gone: Vec<&str> = released.lines().filter(|line| !now.contains(*line)).collect();
     assert!(
@@ -67,11 +71,20 @@ fn commands_and_flags(on: &Runtime, command: &[&str]) -> Vec<String> {
 fn is_hidden_flag(on: &Runtime, line: &str) -> bool {
     let Some(arguments) = line.strip_prefix("flag ") else { return false };
     // An unknown flag is an error before `--help` takes effect.
-    ["=true", ""].into_iter().any(|value| {
+    ["=true", "=3", ""].into_iter().any(|value| {
         let arguments = format!("{arguments}{value} --help");
         let output = on.command().args(arguments.split(' ')).output().expect("the command starts");
         output.status.success()
     })
+}
+
+/// Returns whether a line of the list names a key that `pico config show` lists only if it is set.
+fn is_hidden_key(on: &Runtime, line: &str) -> bool {
+    let Some(key) = line.strip_prefix("key server ") else { return false };
+    let arguments = ["config", "show", "server", "--json", &format!("--{key}=3")];
+    let output = on.command().args(arguments).output().expect("the command starts");
+    output.status.success()
+        && String::from_utf8_lossy(&output.stdout).contains(&format!("\"{key}\""))
 }
 
 /// Returns the configuration keys of the command `process`, such as `server`.

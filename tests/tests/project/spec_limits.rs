@@ -32,7 +32,6 @@ macro_rules! named {
     }};
 }
 
-#[expect(deprecated, reason = "a field that is no limit any more has its row all the same")]
 fn coded() -> Vec<(String, Value)> {
     named!(
         Limits::default(),
@@ -50,8 +49,7 @@ fn coded() -> Vec<(String, Value)> {
         replay_bytes,
         linger_bytes,
         connections,
-        consults,
-        endpoint_bytes,
+        sync_requests,
         pool_idle,
         dials,
         head_timeout,

@@ -3,9 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::{Agent, Cluster};
-use pico_core::host::Host as _;
 use pico_core::internal::history::{Options, WebhookOptions};
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_core::node::DriverRequest;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ fn events(cluster: &mut Cluster, node: usize) -> Vec<String> {
         }
         if let LogEvent::ClockSkewEnded { node, .. } = event { Some(node + " ended") } else { None }
     };
-    std::iter::from_fn(|| cluster.nodes[node].node.poll_event()).filter_map(describe).collect()
+    cluster.nodes[node].log_events.drain(..).filter_map(describe).collect()
 }
 
 #[track_caller]

@@ -1,7 +1,7 @@
 //! Queries that cover the whole cluster (`spec/admin.md`).
 
 use crate::server::kit::admin::{get, http, response, send};
-use crate::server::kit::{Agent, At, Cluster, Rig};
+use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
 use pico_core::Limits;
 use pico_core::host::{Fault, Port};
 use serde_json::{Value, json};
@@ -37,8 +37,10 @@ fn cluster_status_lists_each_missing_node_with_a_reason() {
     rig.refuse(dials[&1], Fault::Refused);
     rig.serve(dials[&2], |_| http(404, "{}"));
     rig.serve(dials[&3], |_| http(503, "{}"));
-    rig.serve(dials[&4], |_| http(200, r#"{"complete":true,"part":[1]}"#));
-    rig.serve(dials[&5], |_| http(200, r#"{"complete":false,"part":{"n5":{"tunnels":9,"x":1}}}"#));
+    rig.serve(dials[&4], |_| http(200, r#"{"boot":5,"complete":true,"part":[1]}"#));
+    rig.serve(dials[&5], |_| {
+        http(200, r#"{"boot":6,"complete":false,"part":{"n5":{"tunnels":9,"x":1}}}"#)
+    });
     assert_eq!(rig.text(operator), "");
     cluster.pass(Limits::default().status_remote_timeout);
     let (status, body) = response(&mut cluster.nodes[0], operator);
@@ -79,8 +81,13 @@ fn large_cluster_is_queried_16_nodes_at_a_time() {
     for expected in [16, 2, 0] {
         let dials = rig.take_dials();
         assert_eq!(dials.len(), expected);
-        for conn in dials.into_values() {
-            rig.serve(conn, |_| http(200, r#"{"complete":true,"part":{}}"#));
+        for (node, conn) in dials {
+            rig.serve(conn, |_| {
+                http(
+                    200,
+                    json!({"boot": instance_id(node).0, "complete": true, "part": {}}).to_string(),
+                )
+            });
         }
     }
     assert_eq!(response(rig, operator).1["complete"], true);

@@ -7,11 +7,11 @@ use crate::server::kit::admin::response;
 use crate::server::kit::{Agent, At, Cluster, Rig, instance_id, route_key};
 use crate::server::management_kit::{UNIX, backup, call, exchange, managed, ok, restore, send};
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
-use pico_core::host::{Address, Host as _, Port};
+use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToControlPlane;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use pico_core::routing::{PublicUrl, RouteChange, Target};
 use serde_json::Value;
@@ -461,7 +461,7 @@ fn suspension_closes_all_tunnels_of_the_tenant_until_it_is_lifted() {
         assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [false, false, true]);
         assert!(!is_open(rig, &mut shortcut));
         assert_eq!(register(rig, "acme", "signed"), 423);
-        let events = std::iter::from_fn(|| rig.workers[1].poll_event());
+        let events = rig.log_events.iter();
         let logged =
             events.filter(|it| matches!(it, LogEvent::SuspendedAgentRefused { .. })).count();
         assert_eq!(logged, 1);

@@ -8,11 +8,11 @@ use crate::server::management_kit::{UNIX, managed, send};
 use bytes::BytesMut;
 use pico_core::UnixTime;
 use pico_core::agent::{BearerToken, ListenerId, ListenerOptions, Message as ToAgent, TcpOptions};
-use pico_core::endpoints::{Authentication, EndpointPattern, Rule, Users};
-use pico_core::host::{Address, Host as _, Input, Port};
+use pico_core::endpoints::{Authentication, EndpointPattern, Rule, Rules, Users};
+use pico_core::host::{Address, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::internal::server::ToControlPlane;
-use pico_core::log_event::{Event, ListenerAccess};
+use pico_core::log_event::{ListenerAccess, LogEvent};
 use pico_core::node::{Message, NodeConfig, StoredState};
 use pico_core::routing::PublicUrl;
 use pico_io::config::in_memory;
@@ -71,6 +71,10 @@ pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
 impl Deployment {
     /// Starts `count` nodes. Any token covers `acme*`.
     pub(crate) fn new(count: usize) -> Self {
+        Self::with(count, |_| {})
+    }
+
+    pub(crate) fn with(count: usize, change: impl Fn(&mut NodeConfig)) -> Self {
         let config = |node| {
             let mut config = default_config(node);
             config.workers = 1;
@@ -80,6 +84,7 @@ impl Deployment {
             if node > 0 {
                 join_cluster(&mut config);
             }
+            change(&mut config);
             config
         };
         let configs: Vec<_> = (0..count).map(config).collect();
@@ -145,20 +150,18 @@ impl Deployment {
         self.pass(Duration::from_secs(3));
     }
 
-    /// Replaces the endpoints file of a node. The file `users` has ann's password. Returns the
-    /// changes that the node logs.
+    /// Replaces the endpoints file of a node. Returns the changes that the node logs.
     pub(crate) fn set_file(&mut self, node: usize, text: &str) -> Vec<String> {
-        let files = vec![("/e.yaml".into(), text.into()), ("/users".into(), "ann:secret".into())];
         let config = &mut self.configs[node];
-        config.rules = Arc::new(in_memory::rules("/e.yaml", config.security_level, files).unwrap());
+        config.rules = file_rules(text);
         let rig = &mut self.cluster.nodes[node];
-        while rig.node.poll_event().is_some() {}
+        rig.log_events.clear();
         rig.write_to(
             Address::Node,
             Message::ControlPlane(ToControlPlane::Rules(config.rules.clone())),
         );
         let mut logged = Vec::new();
-        while let Some(event) = rig.node.poll_event() {
+        for event in rig.log_events.drain(..) {
             if let LogEvent::AudiencesChanged { changes, .. } = event {
                 logged.extend(changes);
             }
@@ -282,7 +285,7 @@ impl Process {
             }
             has_moved |= has_ended || !up.is_empty() || !down.is_empty();
         }
-        while let Some(event) = self.rig.agent.poll_event() {
+        for event in self.rig.take_log_events() {
             if let LogEvent::AccessChanged { access, .. } = event {
                 self.access = access;
             }
@@ -306,6 +309,12 @@ impl Process {
         }
         self.requests.len() > before
     }
+}
+
+/// Loads an endpoints file. The file `users` has ann's password.
+pub(crate) fn file_rules(text: &str) -> Arc<Rules> {
+    let files = vec![("/e.yaml".into(), text.into()), ("/users".into(), "ann:secret".into())];
+    Arc::new(in_memory::rules("/e.yaml", files).unwrap())
 }
 
 pub(crate) fn status(response: &str) -> u16 {

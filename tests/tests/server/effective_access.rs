@@ -3,12 +3,11 @@
 
 use crate::server::inherit::{PASSWORD, node, set_file, visit, warns};
 use crate::server::kit::{Agent, Rig};
-use crate::server::management_kit::{managed, ok};
+use crate::server::management_kit::ok;
 use crate::server::tcp_tokens::tcp_agent;
 use pico_core::host::Port;
 use pico_core::internal::agent::AccessReport;
-use pico_core::log_event::LogEvent;
-use pico_core::log_event::Restriction;
+use pico_core::log_event::{LogEvent, Refuser, Restriction};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -132,9 +131,7 @@ fn refusal_names_the_rule_and_the_key() {
         (r#"{"methods": "PUT"}"#, "methods"),
         (PASSWORD, "users"),
     ] {
-        // As in a program that embeds a node.
-        let rig = node(&[]).reconfigured(|config| config.log_refused_keys = false);
-        let rig = &mut managed(rig);
+        let rig = &mut node(&[]);
         online(rig, "");
         ok(rig, "PUT /rules/acme-*", wide);
         ok(rig, "PUT /rules/acme-a", r#"{"methods": "GET"}"#);
@@ -143,10 +140,10 @@ fn refusal_names_the_rule_and_the_key() {
         let request = &ok(rig, "GET /status/requests/refused", "")["requests"][0];
         assert_eq!([&request["refused_by"], &request["refused_key"]], ["rule acme-*", key]);
         assert!(diagnoses.insert(request["diagnosis"].to_string()), "each key has its own cause");
-        // Programs compare the text in the event, so the key is not part of it.
+        let refuser = Some(Refuser { name: "rule acme-*".into(), key: Some(key) });
         assert!(rig.log_events.iter().any(|event| {
             matches!(event, LogEvent::Request(logged)
-                if logged.refused_by.as_deref() == Some("rule acme-*"))
+                if logged.refused_by == refuser)
         }));
     }
 }

@@ -112,7 +112,7 @@ fn meet(rig: &mut Rig, instance: u64, id: &str, there: SocketAddr) {
         addr: there,
         versions: (1, 1),
         id: NodeId::parse(id.as_bytes()).unwrap(),
-        notes: gossip_settings(0).notes,
+        metadata: gossip_settings(0).metadata,
     };
     rig.datagram(there, packet(instance, &[Message::Member(member)]));
 }
@@ -172,7 +172,7 @@ fn leaving_node_answers_gossip_syncs_until_a_peer_acknowledges_its_departure() {
 
 #[test]
 fn concurrent_gossip_syncs_are_limited() {
-    let limits = Limits { consults: 3, ..Limits::default() };
+    let limits = Limits { sync_requests: 3, ..Limits::default() };
     let mut rig = Rig::with(1, limited(limits));
     let open: Vec<At> = (0..3).map(|_| begin(&mut rig)).collect();
     let (_, text) = consult(&mut rig);
@@ -188,7 +188,7 @@ fn concurrent_gossip_syncs_are_limited() {
 
 #[test]
 fn unfinished_gossip_sync_times_out() {
-    let mut rig = Rig::with(1, limited(Limits { consults: 1, ..Limits::default() }));
+    let mut rig = Rig::with(1, limited(Limits { sync_requests: 1, ..Limits::default() }));
     let slow = begin(&mut rig);
     for _ in 0..9 {
         rig.pass(Duration::from_secs(1));

@@ -9,7 +9,7 @@ use pico_core::internal::history::{
     PeerState, TokenValidity, TunnelChange, UnattributedFailure, Window,
 };
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record};
-use pico_core::log_event::{AgentState, Event};
+use pico_core::log_event::{AgentState, LogEvent};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, UnixTime};
 use pico_sim::table;

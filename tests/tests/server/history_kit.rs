@@ -30,7 +30,7 @@ pub(crate) struct Net {
     pub(crate) preview_outcome: Option<Outcome>,
     /// The number of writes to the records of endpoints.
     pub(crate) writes: usize,
-    pub(crate) events: Vec<pico_core::log_event::Event>,
+    pub(crate) events: Vec<pico_core::log_event::LogEvent>,
     tunnels: BTreeMap<(String, Target), usize>,
     ids: ConnIds,
 }
@@ -185,7 +185,7 @@ impl Net {
                     }
                     self.attempts.push((second, node, delivery));
                 }
-                Action::Event(event) => self.events.push(event),
+                Action::Log(event) => self.events.push(event),
             }
         }
     }

@@ -4,9 +4,8 @@
 
 use crate::server::kit::{Agent, At, Rig};
 use pico_core::head::RequestHead;
-use pico_core::host::{Host as _, Port};
+use pico_core::host::Port;
 use pico_core::http2::PREFACE;
-use pico_core::log_event::Event;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
 use std::time::Duration;
@@ -123,6 +122,7 @@ fn lowercase_header_names_are_forwarded_in_canonical_case() {
 #[test]
 fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
     let (mut rig, _agent, client) = connect();
+    rig.log_events.clear();
     let events = |rig: &mut Rig| -> Vec<(Option<String>, u64)> {
         let malformed = |event| {
             let LogEvent::MalformedRequest { header, suppressed, .. } = event else {
@@ -130,7 +130,8 @@ fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
             };
             (header, suppressed)
         };
-        std::iter::from_fn(|| rig.workers[0].poll_event()).map(malformed).collect()
+        let events = rig.take_events(|event| !matches!(event, LogEvent::Request(_)));
+        events.into_iter().map(malformed).collect()
     };
     rig.receive(client, &request(1, "GET", &[("connection", "close")], true));
     rig.receive(client, &request(3, "GET", &[("authorization: secret", "")], true));

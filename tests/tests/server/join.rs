@@ -176,7 +176,7 @@ fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
             addr: at("10.0.0.5"),
             versions: (1, 1),
             id: NodeId::parse(b"five").unwrap(),
-            notes: gossip_settings(0).notes,
+            metadata: gossip_settings(0).metadata,
         };
         let mut bytes = BytesMut::new();
         Envelope { cluster: "pico", from: InstanceId(instance) }.put(&mut bytes);

@@ -3,8 +3,8 @@
 use crate::server::isolation::joining;
 use crate::server::kit::{Agent, Cluster, address, gossip_settings, seed};
 use crate::server::problems::lines;
-use pico_core::host::{Fault, Host as _};
-use pico_core::log_event::Event;
+use pico_core::host::Fault;
+use pico_core::log_event::LogEvent;
 use pico_sim::defaults;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -183,7 +183,7 @@ fn start_namesake(cluster: &mut Cluster) {
 /// Returns the previous and the new address of each takeover that a node has logged.
 fn takeovers(cluster: &mut Cluster, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
     let mut found = Vec::new();
-    while let Some(event) = cluster.nodes[node].node.poll_event() {
+    for event in cluster.nodes[node].log_events.drain(..) {
         if let LogEvent::NodeIdTakenOver { previous, successor, .. } = event {
             found.push([previous, successor]);
         }

@@ -23,8 +23,9 @@ fn played(lasts: Duration) -> Run {
         kinds: BTreeSet::new(),
         ..Load::default()
     };
+    // The checks excuse failures while a new cluster starts.
     let told =
-        Case { shape, load, warm_up: Span::secs(10), heal: Span::secs(30), ..Case::default() };
+        Case { shape, load, warm_up: Span::secs(20), heal: Span::secs(40), ..Case::default() };
     let (from, to) = ("node-0".into(), "node-1".into());
     let (only, at) = (Traffic::Streams, told.warm_up);
     let cut = Fault::Cut { from, to, both: true, only, at, lasts: Span(lasts), flaps: None };

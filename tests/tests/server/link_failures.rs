@@ -320,7 +320,7 @@ fn remote_agent_loss_fails_over_to_another_agent_on_that_node() {
     // A third node also has a route for the endpoint, but it is suspected of having failed.
     c.shut.insert(2);
     c.route(0, "a", 2);
-    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
     let client = c.ask(0, 0, GET);
     let first = *agents.iter().find(|agent| !c.idle(**agent)).unwrap();
     let other = *agents.iter().find(|agent| **agent != first).unwrap();
@@ -366,7 +366,7 @@ fn call_that_races_with_a_failed_dial_is_retried_on_another_node() {
     let agent = c.agent(2, 0, "a");
     let (_, dialled) = c.waiting[0];
     // Mark the other node as suspect, so that the late call picks the node that is being dialed.
-    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
     c.nodes[0].lose_while(dialled, late, POST.as_bytes());
     for _ in [first, (0, late)] {
         let (stream, _) = c.called(agent);
@@ -465,7 +465,7 @@ fn close_ports(c: &mut Cluster, earlier: (usize, StreamId), serving: usize) -> (
 fn draining_node_finishes_forwarded_calls_and_gets_none_after_closing_its_ports() {
     let mut c = Cluster::new(&[1, 2, 1]);
     let (leaving, staying) = (c.agent(1, 1, "a"), c.agent(2, 0, "a"));
-    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
     let client = c.ask(0, 0, POST);
     let (stream, _) = c.called(leaving);
     c.nodes[1].drain();
@@ -491,14 +491,14 @@ fn draining_node_finishes_forwarded_calls_and_gets_none_after_closing_its_ports(
 fn node_that_announced_its_drain_on_a_link_is_avoided_without_retries() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let (leaving, staying) = (c.agent(1, 0, "a"), c.agent(2, 0, "a"));
-    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
     c.ask(0, 0, POST);
     let (stream, _) = c.called(leaving);
     c.nodes[1].drain();
     c.pass(default_config(0).drain_delay);
     close_ports(&mut c, (leaving, stream), staying);
     // Gossip has not yet reported that node 1 is leaving, so both nodes appear healthy.
-    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Alive);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Alive);
     c.asks(20, POST);
     assert!(c.idle(leaving) && !c.idle(staying));
     let calls = c.nodes[0].workers[0].counters().calls;

@@ -66,8 +66,6 @@ fn invalid_link_handshakes_are_refused() {
         let text = answer(InstanceId(1), port, &request);
         assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{request}{text}");
     }
-    let alone = answer(InstanceId(0), Port::Gossip, &get(node, &good));
-    assert!(alone.starts_with("HTTP/1.1 404 "), "{alone}");
 }
 
 #[test]

@@ -239,7 +239,7 @@ fn suspect_or_leaving_node_is_used_only_as_a_last_resort() {
     for standing in [PeerHealth::Suspect, PeerHealth::Leaving] {
         let mut c = Cluster::new(&[1, 1, 1]);
         let (ill, well) = (c.agent(1, 0, "a"), c.agent(2, 0, "a"));
-        c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = standing);
+        c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().health = standing);
         c.asks(20, GET);
         assert!(c.idle(ill) && !c.idle(well));
         c.know(0, |peers| drop(peers.remove(&instance_id(2))));

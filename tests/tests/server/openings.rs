@@ -31,13 +31,16 @@ enum Grant {
     Nothing,
     /// The HTTP visits with this password.
     User(&'static str),
+    /// The visits with ann's password in the endpoints file. These include TCP, unless the data is
+    /// from level 3.
+    FileUser,
     /// The visits of one endpoint from the office.
     Office(&'static str),
     /// All visits of one endpoint.
     Site(&'static str),
 }
 
-use Grant::{Nothing, Office, Site, User};
+use Grant::{FileUser, Nothing, Office, Site, User};
 use Operation::{Confirmed, File, Request, Start, Stop};
 
 const OPERATIONS: &[Operation] = &[
@@ -51,11 +54,11 @@ const OPERATIONS: &[Operation] = &[
     Request("DELETE /rules/acme-home", "", Nothing),
     Request("PUT /domains/www.acme.org", r#"{"endpoint": "acme-open"}"#, Nothing),
     Request("DELETE /tenants/acme", "", Nothing),
-    File("[{endpoint: acme-*, users-file: users}]", User(ANN)),
-    File("[{endpoint: acme-shop, methods: GET}, {endpoint: acme-*, users-file: users}]", User(ANN)),
+    File("[{endpoint: acme-*, users-file: users}]", FileUser),
+    File("[{endpoint: acme-shop, methods: GET}, {endpoint: acme-*, users-file: users}]", FileUser),
     File(
         "[{endpoint: acme-*, deny-networks: 10.0.0.1}, {endpoint: acme-*, users-file: users}]",
-        User(ANN),
+        FileUser,
     ),
     // The rule for this endpoint names the office, and the new command adds no password to that.
     Start("acme-home", "", Office("acme-home")),
@@ -97,11 +100,12 @@ struct Run {
     public_endpoints: Vec<&'static str>,
     /// The endpoint to which the domain leads.
     domain: Option<&'static str>,
+    is_level_three: bool,
 }
 
 impl Run {
-    fn new() -> Self {
-        let mut site = Deployment::new(1);
+    fn new(is_level_three: bool) -> Self {
+        let mut site = Deployment::with(1, |config| config.has_level_three_rules = is_level_three);
         site.ok("PUT /tenants/acme", "{}");
         site.ok("PUT /rules/acme-*", PASSWORD);
         site.ok("PUT /rules/acme-open", r#"{"access": "public"}"#);
@@ -130,7 +134,8 @@ impl Run {
             }
         }
         let public_endpoints = vec!["acme-shop", "acme-open"];
-        let mut run = Self { site, visits, public_endpoints, domain: Some("acme-shop") };
+        let mut run =
+            Self { site, visits, public_endpoints, domain: Some("acme-shop"), is_level_three };
         run.openings();
         run
     }
@@ -199,7 +204,9 @@ impl Run {
     }
 
     fn grant(&mut self, grant: Grant) {
+        let is_for_tcp = !self.is_level_three;
         self.grant_if(|visit, endpoint| match grant {
+            FileUser => visit.credentials == ANN && (is_for_tcp || visit.method != "CONNECT"),
             Nothing => false,
             User(credentials) => visit.credentials == credentials && visit.method != "CONNECT",
             Office(name) => visit.peer == OFFICE && endpoint == Some(name),
@@ -251,10 +258,9 @@ fn for_each_sequence(check: impl Fn([Operation; 3]) + Sync) {
     effort::on_all_cores(indexes.map(sequence), check);
 }
 
-#[test]
-fn no_sequence_opens_a_site() {
+fn check_sequences(is_level_three: bool) {
     for_each_sequence(|sequence| {
-        let mut run = Run::new();
+        let mut run = Run::new(is_level_three);
         for operation in sequence {
             run.perform(operation);
             let openings = run.openings();
@@ -264,13 +270,23 @@ fn no_sequence_opens_a_site() {
 }
 
 #[test]
+fn no_sequence_opens_a_site() {
+    check_sequences(false);
+}
+
+#[test]
+fn no_sequence_opens_a_site_in_data_from_level_three() {
+    check_sequences(true);
+}
+
+#[test]
 fn law_detects_an_opening_that_is_not_labeled_as_a_grant() {
     for operation in [
         Request("DELETE /rules/acme-*?confirm=true", "", Nothing),
         Request("PUT /domains/www.acme.org?confirm=true", r#"{"endpoint": "acme-open"}"#, Nothing),
         Request("PUT /rules/acme-shop", r#"{"access": "public"}"#, Nothing),
     ] {
-        let mut run = Run::new();
+        let mut run = Run::new(false);
         run.perform(operation);
         assert!(!run.openings().is_empty(), "{operation:?}");
     }

@@ -5,8 +5,8 @@ use crate::server::credentials::{self, PLAIN, create};
 use crate::server::domains::call_as;
 use crate::server::kit::Rig;
 use crate::server::management_kit::{UNIX, backup, call, exchange, managed, node, ok, restore};
-use pico_core::host::{Host as _, Port};
-use pico_core::log_event::Event;
+use pico_core::host::Port;
+use pico_core::log_event::LogEvent;
 use pico_core::node::PortRange;
 use pico_core::routing::PublicUrl;
 use serde_json::{Value, json};
@@ -269,7 +269,7 @@ fn port_in_use_is_reported_in_the_response_and_retried() {
     let port = ok(rig, "PUT /ports/101", r#"{"endpoint": "db"}"#);
     assert!(port["status"] == "failed" && port["message"].to_string().contains("in use"), "{port}");
     rig.pass(Duration::from_secs(9));
-    let events = std::iter::from_fn(|| rig.node.poll_event());
+    let events = rig.log_events.iter();
     assert_eq!(
         events.filter(|it| matches!(it, LogEvent::PortUnavailable { port: 101, .. })).count(),
         1

@@ -7,12 +7,12 @@ use crate::server::isolation::joining;
 use crate::server::kit::admin::{get, http, response, send};
 use crate::server::kit::{Agent, Cluster, Rig, data};
 use crate::server::management_kit::{self, call, managed, node};
-use pico_core::host::{Address, Fault, Host as _, Port};
+use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::history::{Cause, Input, Observation, TunnelChange};
 use pico_core::internal::server::ToControlPlane;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use pico_core::routing::Target;
 use pico_core::rpc;
@@ -228,7 +228,7 @@ fn a_pause_is_logged_once_and_does_not_count_as_a_hanging_write() {
     rig.pass(SECOND * 10);
     assert_eq!(problems(&mut rig), ["storage_failing n0"]);
     let mut pauses = Vec::new();
-    while let Some(event) = rig.node.poll_event() {
+    for event in rig.log_events.drain(..) {
         assert_ne!(event, LogEvent::StorageStalled);
         if let LogEvent::ProcessPaused { duration, .. } = event {
             pauses.push(duration.as_secs());
@@ -254,7 +254,7 @@ fn a_write_that_starts_right_after_a_pause_does_not_count_as_hanging() {
     assert_eq!(rig.batches.len(), 1);
     rig.set_clock(management_kit::UNIX + 37);
     assert_eq!(problems(&mut rig), [""; 0]);
-    while let Some(event) = rig.node.poll_event() {
+    for event in rig.log_events.drain(..) {
         assert_ne!(event, LogEvent::StorageStalled);
     }
     rig.pass(SECOND * 11);

@@ -164,7 +164,7 @@ fn refused_by(rig: &Rig) -> Vec<&str> {
         let LogEvent::Request(request) = event else { return None };
         Some(request)
     });
-    requests.filter_map(|request| request.refused_by.as_deref()).collect()
+    requests.filter_map(|request| Some(&*request.refused_by.as_ref()?.name)).collect()
 }
 
 /// Requests that are never forwarded also cost CPU time, so they count toward the rate limit.

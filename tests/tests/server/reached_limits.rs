@@ -11,7 +11,7 @@ use pico_core::Limits;
 use pico_core::host::{Host as _, Input, Notice, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::ResourceLimit;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_core::quotas::{Quota, Quotas};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,11 +24,11 @@ fn limited(limits: Limits) -> Rig {
 
 /// Returns the keys of the limits that the workers have logged since the previous call.
 pub(crate) fn logged(rig: &mut Rig) -> Vec<&'static str> {
-    let events = rig.workers.iter_mut().flat_map(|it| std::iter::from_fn(|| it.poll_event()));
+    let events = rig.take_events(|event| matches!(event, LogEvent::LimitReached { .. }));
     let key = |event| {
         if let LogEvent::LimitReached { limit, .. } = event { Some(limit.key()) } else { None }
     };
-    events.filter_map(key).collect()
+    events.into_iter().filter_map(key).collect()
 }
 
 /// Returns the key and the names of each limit in the list of problems.

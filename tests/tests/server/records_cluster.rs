@@ -183,7 +183,7 @@ fn empty_nodes_found_a_cluster_only_if_all_their_seeds_answer() {
 #[test]
 fn node_of_another_cluster_is_no_answer() {
     let c = &mut Cluster::default();
-    start_with(c, 0, &[], |config| config.gossip.as_mut().unwrap().cluster = "other".into());
+    start_with(c, 0, &[], |config| config.gossip.cluster = "other".into());
     start_from_disk(c, 1, &[0]);
     assert_eq!(admitting_nodes(c), [0]);
 }

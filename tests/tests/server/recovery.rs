@@ -14,7 +14,7 @@ const RECOVER: &str = "POST /tenants/acme/restore";
 const RESUME: &str = r#"{"suspended": false}"#;
 
 /// Takes a backup, and returns the bodies of the requests that recover `tenant` from it.
-fn save(rig: &mut Rig, tenant: &str) -> Vec<Value> {
+pub(super) fn save(rig: &mut Rig, tenant: &str) -> Vec<Value> {
     let decode = |page| decode_page(&serde_json::from_value(page).unwrap()).unwrap();
     let records: Vec<_> = backup(rig).into_iter().flat_map(decode).collect();
     recovery_pages(&records, tenant).unwrap().iter().map(|page| json!(page)).collect()

@@ -3,12 +3,12 @@
 
 use crate::server::kit::{At, Rig, default_config};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
-use pico_core::host::{Action, Address, Host as _, Input, Port};
+use pico_core::host::{Action, Address, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
 use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_core::node::{ControlPlane, Message};
 use pico_core::{Instant, Machine as _, UnixTime};
 use serde_json::{Value, json};
@@ -38,11 +38,22 @@ fn edit(edit: Edit) -> Input<Message> {
 
 /// Passes an input to a node, and returns the messages that the node sends.
 fn feed(node: &mut ControlPlane, input: Input<Message>) -> Vec<Message> {
+    feed_and_log(node, input).0
+}
+
+/// Like [`feed`], but also returns the node's log events.
+fn feed_and_log(node: &mut ControlPlane, input: Input<Message>) -> (Vec<Message>, Vec<LogEvent>) {
     node.handle(Instant::ZERO, input);
-    let message = |action| {
-        if let Action::Letter { letter: message, .. } = action { Some(message) } else { None }
-    };
-    std::iter::from_fn(|| node.poll()).filter_map(message).collect()
+    let mut messages = Vec::new();
+    let mut events = Vec::new();
+    while let Some(action) = node.poll() {
+        if let Action::Letter { letter: message, .. } = action {
+            messages.push(message);
+        } else if let Action::Note(event) = action {
+            events.push(event);
+        }
+    }
+    (messages, events)
 }
 
 fn changes(messages: &[Message]) -> Vec<Change> {
@@ -86,12 +97,10 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
             Input::Letter(Message::ControlPlane(ToControlPlane::Revoked(revocation))),
         );
     }
-    assert_eq!(
-        changes(&feed(&mut node, Input::Wall(UnixTime::from_unix(1)))).len(),
-        REVOCATIONS_MAX
-    );
-    assert!(matches!(node.poll_event(), Some(LogEvent::RevocationsNearlyFull { .. })));
-    assert_eq!(node.poll_event(), None);
+    let (messages, mut events) = feed_and_log(&mut node, Input::Wall(UnixTime::from_unix(1)));
+    assert_eq!(changes(&messages).len(), REVOCATIONS_MAX);
+    events.retain(|event| matches!(event, LogEvent::RevocationsNearlyFull { .. }));
+    assert_eq!(events.len(), 1);
     let refused = feed(&mut node, request(subject("a", 99)));
     let [Message::Worker(ToWorker::AdminResponse(_, response))] = &refused[..] else {
         panic!("{refused:?}")

@@ -6,11 +6,11 @@
 
 use crate::server::kit::stream_events::{GET, POST, called, status};
 use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id, route_key};
-use pico_core::host::{Address, Host as _, Input, Port};
+use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToControlPlane, ToWorker};
-use pico_core::internal::status::ShortcutKind;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
+use pico_core::log_event::ShortcutKind;
 use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
@@ -177,7 +177,7 @@ fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
         // The link to the owning node must be preferred to another node that is suspected of having
         // failed.
         c.agent(2, 0, "a");
-        c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
+        c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
         let before = c.ask(0, 0, POST);
         // The control plane misses the shortcut's drain, so the workers keep selecting the
         // shortcut.
@@ -192,9 +192,18 @@ fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
 
 #[test]
 fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
-    let events = |c: &mut Cluster| -> Vec<Event> {
-        let workers = c.nodes.iter_mut().flat_map(|node| &mut node.workers);
-        workers.flat_map(|worker| std::iter::from_fn(|| worker.poll_event())).collect()
+    let events = |c: &mut Cluster| -> Vec<LogEvent> {
+        c.nodes
+            .iter_mut()
+            .flat_map(|rig| {
+                rig.take_events(|event| {
+                    matches!(
+                        event,
+                        LogEvent::ShortcutOpened { .. } | LogEvent::ShortcutClosed { .. }
+                    )
+                })
+            })
+            .collect()
     };
     for (node, kind, why) in [
         (0, ShortcutKind::Direct, Reason::Draining),
@@ -244,7 +253,7 @@ fn shortcut_is_bypassed_for_ntlm_and_when_the_owning_node_is_leaving() {
     shortcut(&mut c, 0);
     let client = c.ask(0, 0, &GET.replace("Host:", "Authorization: NTLM abcd\r\nHost:"));
     answers(&mut c, tunnel, client);
-    c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = PeerHealth::Leaving);
+    c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().health = PeerHealth::Leaving);
     serves(&mut c, tunnel);
 }
 
@@ -327,7 +336,7 @@ fn shortcut_loss_retries_a_get_over_the_link_but_fails_a_post() {
         shortcut(&mut c, 1);
         let (get, post) = (c.ask(0, 0, GET), c.ask(0, 0, POST));
         c.agent(2, 0, "a");
-        c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
+        c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
         if silently {
             c.blocked.insert(0);
         } else {
@@ -366,7 +375,7 @@ fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_no
         if beside_a_suspect {
             c.agent(2, 0, "a");
             c.know(0, |peers| {
-                peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect;
+                peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect;
             });
         }
         c.nodes[0].deaf.insert(2);
@@ -385,10 +394,10 @@ fn calls_fail_over_to_a_leaving_node_when_the_splicing_node_dies() {
     shortcut(&mut c, 1);
     c.asks(20, GET);
     let other = c.agent(2, 0, "a");
-    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Leaving);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Leaving);
     c.nodes[0].deaf.insert(2);
     c.kill(1);
-    c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().health = PeerHealth::Suspect);
     end_waits(&mut c);
     c.await_routes();
     assert_eq!(c.agents[other].1.called.len(), 20);

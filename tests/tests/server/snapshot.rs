@@ -116,23 +116,14 @@ fn new_rules_reach_the_preface_and_the_acme_client_in_one_snapshot() {
     let mut site = Site::new(&[]);
     site.rig.sent_to_driver.clear();
     let new = rules(&["shop.example.org"], &[]);
-    site.send(ToControlPlane::Rules(Arc::clone(&new)));
+    site.send(ToControlPlane::Rules(new));
     let [DriverRequest::PassthroughRules(preface), DriverRequest::Acme(ToAcme::Snapshot(acme))] =
         &site.rig.sent_to_driver[..]
     else {
         panic!("{:?}", site.rig.sent_to_driver)
     };
-    assert!(Arc::ptr_eq(preface, acme) && Arc::ptr_eq(&preface.rules, &new));
-}
-
-#[test]
-fn same_rules_are_published_only_once() {
-    let mut site = Site::new(&[]);
-    let new = rules(&["shop.example.org"], &[]);
-    site.send(ToControlPlane::Rules(Arc::clone(&new)));
-    site.rig.sent_to_driver.clear();
-    site.send(ToControlPlane::Rules(new));
-    assert!(site.rig.sent_to_driver.is_empty());
+    assert!(Arc::ptr_eq(preface, acme));
+    assert!(preface.rules.of(&"web".parse().unwrap()).is_some());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use pico_core::auth::EndpointPattern;
 use pico_core::internal::history::{
     Agent, Cause, Deletion, Input, Options, Outcome, PeerState, WebhookOptions,
 };
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::Identity;
 use serde_json::{Value, json};
 use std::time::Duration;

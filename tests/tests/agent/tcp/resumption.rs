@@ -3,7 +3,7 @@
 use super::{FIELDS, allowing, online, options};
 use crate::agent::kit::{Node, Rig, SERVICE, data};
 use pico_core::Reason;
-use pico_core::agent::{ListenerId, Message, Options};
+use pico_core::agent::{ListenerId, Message};
 use pico_core::endpoints::{Authentication, Rule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
@@ -23,11 +23,7 @@ fn call(rig: &mut Rig, node: &mut Node, value: &str) -> StreamId {
 
 impl Held {
     fn new() -> Self {
-        Self::with(options(None))
-    }
-
-    fn with(options: Options) -> Self {
-        let (mut rig, mut node) = online(options);
+        let (mut rig, mut node) = online(options(None));
         let call = call(&mut rig, &mut node, "v1");
         let service = rig.dialed(SERVICE);
         rig.connect(service);
@@ -115,7 +111,7 @@ fn the_reason_of_a_reset_determines_how_long_the_service_waits() {
 #[test]
 fn a_reloaded_rule_applies_to_a_suspended_connection() {
     for (network, answer) in [("192.0.2.0/24", "101"), ("10.0.0.0/8", "NotFound false")] {
-        let mut held = Held::with(allowing("192.0.0.0/8"));
+        let mut held = Held::new();
         held.interrupt(Reason::Draining);
         let new = allowing(network).listeners.remove(0);
         held.rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));

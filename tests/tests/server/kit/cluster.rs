@@ -118,7 +118,7 @@ impl Cluster {
     /// Gives each of two nodes the other's member record.
     pub fn introduce(&mut self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
-            let hello = introduction(self.nodes[from].node.gossip().unwrap().me());
+            let hello = introduction(self.nodes[from].node.gossip().me());
             self.nodes[to].datagram(address(from), hello);
         }
     }

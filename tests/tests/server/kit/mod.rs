@@ -44,6 +44,9 @@ pub const START: Instant = Instant::from_nanos(1);
 /// The number of ticks after which `pass` assumes that a deadline does not advance.
 const TICKS_MAX: usize = 1_000_000;
 
+/// The address from which connections come by default.
+const CLIENT: &str = "192.0.2.7:5";
+
 /// The number of the node that [`Rig::with_peer`] adds.
 const PEER: usize = 9;
 
@@ -214,7 +217,7 @@ impl Rig {
 
     /// Accepts a connection on `port`.
     pub fn accept(&mut self, worker: usize, port: Port) -> At {
-        self.accept_from(worker, port, "192.0.2.7:5")
+        self.accept_from(worker, port, CLIENT)
     }
 
     /// Accepts a connection on `port` from the address `peer`.
@@ -226,10 +229,21 @@ impl Rig {
 
     /// Accepts a connection on `port`, about which the driver reports `info`.
     pub fn accept_with(&mut self, worker: usize, port: Port, info: ConnectionInfo) -> At {
+        self.accept_from_with(worker, port, CLIENT, info)
+    }
+
+    /// Like `accept_with`, for a connection from the address `peer`.
+    pub fn accept_from_with(
+        &mut self,
+        worker: usize,
+        port: Port,
+        peer: &str,
+        info: ConnectionInfo,
+    ) -> At {
         let conn = self.ids[worker].clone().issue();
         let message = self.workers[worker].notice(Notice::Accepting { conn, info: Box::new(info) });
         self.input(worker, Input::Letter(message.unwrap()));
-        self.accept(worker, port)
+        self.accept_from(worker, port, peer)
     }
 
     /// Connects a new client to the proxy port and sends `request`.
@@ -394,6 +408,11 @@ impl Rig {
 
     pub fn bytes(&mut self, at: At) -> Vec<u8> {
         self.out.remove(&at).unwrap_or_default()
+    }
+
+    /// Takes the log events for which `is_wanted` returns `true`.
+    pub fn take_events(&mut self, is_wanted: impl Fn(&LogEvent) -> bool) -> Vec<LogEvent> {
+        self.log_events.extract_if(.., |event| is_wanted(event)).collect()
     }
 
     /// Returns the number of calls in flight on all workers.
@@ -645,7 +664,7 @@ pub fn public_rule(pattern: &str, change: impl FnOnce(&mut Rule)) -> Rule {
 
 /// Gives a node the cluster's key, without which nodes do not share managed objects.
 pub fn add_cluster_key(config: &mut NodeConfig) {
-    config.gossip.as_mut().unwrap().keys = [gossip::Key::new([7; 32])].into_iter().collect();
+    config.gossip.keys = [gossip::Key::new([7; 32])].into_iter().collect();
 }
 
 /// Returns the routing key of an HTTP endpoint, or of an encoded name such as `~tcp~a`.
