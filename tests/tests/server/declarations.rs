@@ -6,7 +6,7 @@ use crate::server::inherit::{PASSWORD, TOKEN, node};
 use crate::server::kit::{Agent, Cluster, Rig, add_cluster_key, default_config, instance_id, seed};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::internal::records::Record;
-use pico_core::log_event::Restriction;
+use pico_core::log_event::{LogEvent, Restriction};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -74,6 +74,36 @@ fn closed_endpoint_is_reported_to_its_agent() {
     );
     site.ok("PUT /rules/acme-a", PASSWORD);
     assert_eq!(site.agents[agent].access.restrictions, [Restriction::Password]);
+}
+
+#[test]
+fn node_logs_each_time_that_an_endpoint_becomes_closed() {
+    let closed = |site: &mut Deployment| {
+        site.pass(Duration::from_secs(2));
+        let describe = |event| {
+            let LogEvent::EndpointClosed { endpoint, is_undeclared, .. } = event else {
+                return None;
+            };
+            Some((endpoint.to_string(), is_undeclared))
+        };
+        site.cluster.nodes[0].log_events.drain(..).filter_map(describe).collect::<Vec<_>>()
+    };
+    let site = &mut Deployment::new(1);
+    // The Go library asks for no reports.
+    site.reports_access = false;
+    for (endpoint, flags) in [("acme-a", ""), ("acme-b", "public"), ("acme-c", "password")] {
+        site.start(listener(endpoint, flags));
+    }
+    assert_eq!(closed(site), [("acme-a".into(), true)]);
+    site.ok("PUT /rules/acme-a", PASSWORD);
+    assert_eq!(closed(site), []);
+    site.ok("DELETE /rules/acme-a", "");
+    assert_eq!(closed(site), [("acme-a".into(), true)]);
+    site.reports_access = true;
+    site.start(listener("acme-db", "tcp"));
+    assert_eq!(closed(site), []);
+    site.ok("PUT /rules/acme-db", r#"{"methods": "GET"}"#);
+    assert_eq!(closed(site), [("acme-db".into(), false)]);
 }
 
 #[test]
