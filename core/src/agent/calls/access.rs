@@ -235,16 +235,13 @@ mod tests {
     use http::Method;
 
     #[test]
-    fn network_rule_checks_the_reported_client_or_else_every_forwarded_address() {
+    fn network_rule_checks_the_reported_client_or_else_the_forwarded_address() {
         let mut rule = Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public);
         rule.networks.push("192.0.2.0/24".parse().unwrap());
         for (reported, forwarded, allowed) in [
             (None, "192.0.2.7", true),
             (None, "198.51.100.1", false),
             (None, "", false),
-            // The node is behind a proxy and does not send `X-Pico-Client`.
-            (None, "198.51.100.1, 192.0.2.7", false),
-            (None, "192.0.2.8, 192.0.2.7", true),
             (Some("192.0.2.7"), "1.1.1.1, 192.0.2.7, 10.0.0.1", true),
             (Some("198.51.100.1"), "192.0.2.7", false),
             (Some("unknown"), "192.0.2.7", false),

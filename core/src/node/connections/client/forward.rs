@@ -332,8 +332,13 @@ mod tests {
         let names: alloc::vec::Vec<_> = names.collect();
         let (old, new) = names.split_at(4);
         assert_eq!(old, ["Host", "X_Forwarded", "X-Forwarder", "X-Picot"]);
-        let expected =
-            ["Via", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Request-Id"];
+        let expected = [
+            "CDN-Loop",
+            "X-Forwarded-For",
+            "X-Forwarded-Proto",
+            "X-Forwarded-Host",
+            "X-Request-Id",
+        ];
         assert_eq!(new, expected);
         assert_eq!(head.fields.get("x-forwarded-for"), Some(&b"192.0.2.1"[..]));
     }

@@ -476,9 +476,11 @@ mod tests {
     #[test]
     fn stuck_workers_cannot_prevent_the_shutdown() {
         let mut lifecycle = draining(&one_peer());
-        for _ in 0..3 {
+        for _ in 0..2 {
             lifecycle.expire_stage(lifecycle.deadline().unwrap());
         }
+        assert!(matches!(actions(&mut lifecycle)[..], [.., Action::HandOverAndLeave]));
+        lifecycle.on_left();
         assert!(lifecycle.is_stopped());
     }
 
