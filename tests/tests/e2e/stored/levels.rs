@@ -21,7 +21,7 @@ pico_sim::once!(
     rule_for_the_exact_name_opens_a_port_that_level_1_kept_closed,
     revocations_file_revokes_a_token_without_the_state_directory,
     installed_server_admits_the_same_clients,
-    installed_server_can_be_reinstalled_without_its_level,
+    reinstalling_a_server_without_level_3_needs_confirmation,
 );
 
 /// A client, and whether 0.1.6 admitted it at level 1 and at level 3.
@@ -150,12 +150,19 @@ fn installed_server_admits_the_same_clients(on: &'static Runtime) {
     }
 }
 
-/// At level 3, `service.json` lists the level among the server's restrictions.
-fn installed_server_can_be_reinstalled_without_its_level(on: &'static Runtime) {
+/// The key gives the rules of level 3 their meaning, so `service.json` lists it as a restriction.
+fn reinstalling_a_server_without_level_3_needs_confirmation(on: &'static Runtime) {
     for files in both_levels(on) {
+        let install = "--replace --config pico.yaml";
         remove_level(&files);
         files.assert_service_prints("status", "pico-server", 0, "pico-server");
-        files.assert_service_prints("install", "--replace --config pico.yaml", 0, "pico-server");
+        if files.release == LEVEL_3 {
+            files.assert_service_prints("install", install, 2, "security-level");
+            let confirmed = format!("{install} --remove-protection");
+            files.assert_service_prints("install", &confirmed, 0, "pico-server");
+        } else {
+            files.assert_service_prints("install", install, 0, "pico-server");
+        }
     }
 }
 
