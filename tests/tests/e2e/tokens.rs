@@ -448,7 +448,7 @@ fn now_with_a_fraction() -> f64 {
 }
 
 /// A temporary directory that is removed on drop.
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {
     pub(crate) fn new() -> Self {

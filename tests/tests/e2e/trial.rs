@@ -93,7 +93,8 @@ fn any_setting_that_could_protect_or_publish_a_site_ends_the_trial(on: &Runtime)
 fn lower_security_levels_cause_a_warning_and_open_nothing(on: &Runtime) {
     let (folder, service) = (Folder::new(), Service::start("own"));
     for level in [1, 2] {
-        let text = format!("security-level: {level}\nstate-dir: state-{level}");
+        let state = folder.0.join(format!("state-{level}"));
+        let text = format!("security-level: {level}\nstate-dir: {}", state.display());
         let mut server = Server::start_bare(on, &["--config", &folder.write("pico.yaml", &text)]);
         server
             .process
