@@ -120,7 +120,7 @@ impl Kind {
             Self::ConfigDiffers => (Warning, Condition, None),
             Self::ObjectsNotEnforced => (Error, Condition, None),
             Self::PlainNamesShared => (Warning, Condition, None),
-            Self::ProtectionNotEnforced => (Warning, Condition, None),
+            Self::ProtectionNotEnforced => (Error, Condition, None),
             Self::AccessDiffers => (Warning, Condition, None),
             Self::OpenStandby => (Warning, Condition, None),
             Self::Blocked => (Warning, Condition, None),

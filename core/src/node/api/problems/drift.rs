@@ -66,7 +66,6 @@ pub(super) fn check_versions(list: &mut List, node: &NodeView<'_>) {
     let message = "the node is older than 0.1.6, so the cluster refuses it, and it does not \
         enforce the cluster's current rules";
     let problem = Problem::new(Kind::ProtectionNotEnforced, message)
-        .error_if(true)
         .with_reason("version")
         .with_hint("upgrade the node, or stop it");
     list.add(problem, AffectedResource::new("node", name));
