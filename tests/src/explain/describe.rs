@@ -297,7 +297,6 @@ fn link(link: &LinkChange) -> String {
 #[expect(clippy::wildcard_enum_match_arm, reason = "most events add nothing to the trace")]
 pub fn log_event(event: &LogEvent) -> Option<String> {
     Some(match event {
-        LogEvent::Request(_) => return None,
         LogEvent::Registered { endpoint, subject, .. } if subject.is_empty() => {
             format!("registers an upstream for {endpoint}")
         }

@@ -213,6 +213,7 @@ impl Normalize for agent::Message {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "few messages need their own treatment")]
 impl Normalize for node::Message {
     fn normalize(&self, lane: &str, view: &mut View<'_>) {
         match self {

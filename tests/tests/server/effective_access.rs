@@ -143,7 +143,7 @@ fn refusal_names_the_rule_and_the_key() {
         let refuser = Some(Refuser { name: "rule acme-*".into(), key: Some(key) });
         assert!(rig.log_events.iter().any(|event| {
             matches!(event, LogEvent::Request(logged)
-                if logged.refused_by == refuser)
+                if logged.refused_by.as_deref() == refuser.as_ref())
         }));
     }
 }

@@ -53,7 +53,6 @@ pub(super) struct CallId(ConnId);
 /// The table of calls in flight. It uses the same slot map type as the connection table, so a
 /// lookup is an index operation.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct Calls {
     ids: ConnIds,
     all: ConnMap<Box<Call>>,

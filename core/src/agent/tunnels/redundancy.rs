@@ -24,7 +24,6 @@ use crate::routing::EndpointId;
 
 /// The registrations of one listener.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct RegistrationGroup {
     listener: ListenerKey,
     pub(super) endpoint: EndpointId,

@@ -286,7 +286,7 @@ pub struct Request {
     /// Why the request failed, or `None` if it succeeded.
     pub reason: Option<Reason>,
     /// The access rule or quota that rejected the request, if any.
-    pub refused_by: Option<Refuser>,
+    pub refused_by: Option<Box<Refuser>>,
     /// The number of body bytes received from the client.
     pub bytes_in: u64,
     /// The number of body bytes sent to the client.

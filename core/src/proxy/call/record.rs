@@ -165,7 +165,7 @@ impl Record {
             http2: self.http2,
             status: self.status,
             reason,
-            refused_by: self.refused_by,
+            refused_by: self.refused_by.map(Box::new),
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
             first: self.time_to_headers,

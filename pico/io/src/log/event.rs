@@ -280,7 +280,7 @@ pub fn event(event: &LogEvent) {
         }
 
         LogEvent::ShortcutOpened { shortcut, is_agent } => {
-            shortcut_changed(shortcut, None, *is_agent)
+            shortcut_changed(shortcut, None, *is_agent);
         }
         LogEvent::ShortcutClosed { shortcut, reason, is_agent } => {
             shortcut_changed(shortcut, Some(*reason), *is_agent);

@@ -51,6 +51,7 @@ pub(super) enum Input {
 
 /// An action of [`Revocations`].
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "revocations are rare")]
 pub(super) enum Action {
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),

@@ -115,7 +115,7 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
             status: if reason.is_none() { 200 } else { 0 },
             reason,
             refused_by: (reason == Some(Reason::Forbidden))
-                .then(|| Refuser { name: "access".into(), key: Some("networks") }),
+                .then(|| Box::new(Refuser { name: "access".into(), key: Some("networks") })),
             bytes_in: 0,
             bytes_out: 2_048,
             first: None,
