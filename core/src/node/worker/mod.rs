@@ -243,6 +243,9 @@ impl Machine for Worker {
 
     fn tick(&mut self, now: Instant) {
         let now = self.io.clock.advance(now);
+        if self.lifecycle.is_stopped() {
+            return;
+        }
         self.tick_shaper();
         self.conns.tick(&self.io);
         self.with_authorizer(Authorizer::tick);
@@ -254,7 +257,7 @@ impl Machine for Worker {
         self.enforce_memory_budget();
         self.tick_router();
         self.tick_admin_requests(now);
-        if !self.lifecycle.is_stopped() && self.reporter.deadline().is_some_and(|due| due <= now) {
+        if self.reporter.deadline().is_some_and(|due| due <= now) {
             self.reporter.report_traffic(&mut self.io, &mut self.conns);
         }
         let survey = || Survey::new(now, &mut self.conns, !self.unsent_bodies.is_empty());
