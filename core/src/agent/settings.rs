@@ -66,7 +66,7 @@ pub struct Proxy {
     /// The proxy's port.
     pub port: u16,
     /// The transport for tunnels through the proxy. It connects through the proxy, and then uses
-    /// the transport [`Settings::wire`](super::Settings::wire) with the server.
+    /// [`Options::transport`](super::Options::transport) with the server.
     pub wire: Transport,
 }
 

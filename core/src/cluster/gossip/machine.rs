@@ -83,8 +83,8 @@ pub enum Action {
         bytes: Bytes,
     },
     /// Send a sync request to another node over TCP, and report the result with
-    /// [`Input::Answered`]. The request times out after [`Timing::consult`], and a later result is
-    /// ignored.
+    /// [`Input::Answered`]. The request times out after [`Timing::sync_timeout`], and a later
+    /// result is ignored.
     #[doc(alias = "SyncRequest")]
     Consult {
         /// The ID with which to report the result. It is unique only within this machine.
