@@ -9,7 +9,6 @@ use crate::actors::wire::Head;
 use crate::case::{Case, Member, Role};
 use crate::defaults;
 use crate::kernel::{Location, MachineId, Trace, World};
-use crate::run::close_undeclared_endpoints;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent;
@@ -49,7 +48,6 @@ impl Chain {
         let limits = Arc::new(limits);
         let process = world.process(Member { role: Role::Node, at: 0 });
         let mut config = defaults::single_server();
-        close_undeclared_endpoints(&mut config);
         config.limits = Arc::clone(&limits);
         // The reference model knows only HTTP/1, and would reject the preface of HTTP/2.
         config.http2 = false;

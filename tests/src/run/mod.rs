@@ -44,7 +44,6 @@ pub use administration::Administration;
 pub use forwarders::Forwarding;
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Exit, Instance, Instances};
-pub(crate) use nodes::close_undeclared_endpoints;
 pub use outcomes::Outcomes;
 pub use revocations::{Confirmation, RevocationRecord, parse_revocation};
 pub use stats::{ClusterStats, GossipStats, Reconnection};

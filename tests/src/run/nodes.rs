@@ -107,7 +107,7 @@ impl Run {
         config.is_drain_delay_set = shape.is_drain_delay_set();
         config.startup_hold = defaults::STARTUP_HOLD;
         config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
-        close_undeclared_endpoints(&mut config);
+        config.trial = Trial::Never;
         config.endpoint_metrics = usize::MAX;
         pico_io::admin::enable_admin_pages(&mut config);
         if shape.public_ports {
@@ -273,11 +273,6 @@ impl Run {
             Join::Name => vec![(NAME.to_owned(), GOSSIP)],
         }
     }
-}
-
-/// Makes a simulated node serve only the endpoints that are protected or declared public.
-pub(crate) const fn close_undeclared_endpoints(config: &mut NodeConfig) {
-    config.trial = Trial::Never;
 }
 
 /// Returns a node's gossip address.

@@ -35,7 +35,6 @@ use crate::case::{Case, Member, Role};
 use crate::defaults;
 use crate::gossip::GENERATION;
 use crate::kernel::{Location, MachineId, Trace, World};
-use crate::run::close_undeclared_endpoints;
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::agent::{self, AgentMachine, ListenerOptions, Options};
@@ -106,7 +105,6 @@ impl Testbed {
         let instance = InstanceId(host.at as u64 + 1);
         let settings = gossip::Settings::new(id, instance, address(GOSSIP), GENERATION);
         let mut config = defaults::node_config(settings);
-        close_undeclared_endpoints(&mut config);
         if host.at > 0 {
             config.seeds = vec![(Member { at: 0, ..host }.ip().to_string(), GOSSIP)];
         }
