@@ -1,8 +1,7 @@
 //! Draining and rebalancing with many agents.
 
 use core::time::Duration;
-use pico_core::log_event::LogEvent;
-use pico_core::log_event::{Event, StrandedCause};
+use pico_core::log_event::{LogEvent, StrandedCause};
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;

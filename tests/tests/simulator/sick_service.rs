@@ -3,7 +3,7 @@
 use crate::simulator::kit::{complete, records};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_sim::actors::{Outcome, Record};
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;

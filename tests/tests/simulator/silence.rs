@@ -5,7 +5,7 @@ use crate::simulator::kit::{
 };
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::log_event::Event;
+use pico_core::log_event::LogEvent;
 use pico_sim::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
 use pico_sim::effort;
 use pico_sim::run::Run;
