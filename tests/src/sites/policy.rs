@@ -197,10 +197,7 @@ impl Policy {
 
     fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
         let rules = self.server_rules(site);
-        let skips_patterns = !site.is_http();
-        let mut applicable =
-            rules.iter().filter(|(name, _)| !(skips_patterns && name.ends_with('*')));
-        let password = applicable.find_map(|(_, rule)| rule.password);
+        let password = rules.iter().find_map(|(_, rule)| rule.password);
         let is_checked = password.is_some() || rules.iter().any(|(_, rule)| rule.allowed.is_some());
         let is_closed_by_default = visit.kind == VisitKind::Connect && password.is_none();
         Credentials {
@@ -218,7 +215,13 @@ impl Policy {
         let is_overridden = self.has_final_file_rule(site.endpoint());
         let managed = managed.filter(|(_, rule)| !(is_overridden && rule.is_final()));
         let mut rules = up_to_final_rule(site, self.file_rules.iter().copied());
-        rules.extend(up_to_final_rule(site, managed));
+        for (pattern, mut rule) in up_to_final_rule(site, managed) {
+            // The password of a managed pattern is only for HTTP, unlike that of one in the file.
+            if pattern.ends_with('*') && !site.is_http() {
+                rule.password = None;
+            }
+            rules.push((pattern, rule));
+        }
         rules
     }
 
