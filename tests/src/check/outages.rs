@@ -104,14 +104,29 @@ impl Outage<'_> {
         };
         // Agents back off while nothing accepts them.
         let backoff = Self { period: earlier(start, RECOVERY_MAX)..start, ..*self };
-        // A load balancer's startup time already includes the agents' backoff.
-        let is_refusing = run.case.shape.nodes > 1 && !run.case.shape.balancer;
-        let first_backoff = if is_refusing { FIRST_BACKOFF } else { Duration::ZERO };
-        start < Instant::ZERO + run.startup_time(Role::Node) + first_backoff
+        start < Instant::ZERO + run.startup_time(Role::Node)
+            || self.is_in_first_backoff()
             || backoff.has_gap(self.accepting_periods(joinable_from))
             || backoff.has_gap(self.balancer_periods())
             || self.has_gap(self.replica_periods(run.startup_time(Role::Agent)))
             || !entries.is_empty() && entries.iter().all(is_joining)
+    }
+
+    /// Returns whether an agent that a new cluster has refused may not have returned yet. A load
+    /// balancer's startup time already includes this backoff.
+    fn is_in_first_backoff(&self) -> bool {
+        let run = self.run;
+        let start = self.period.start;
+        let has_returned = |agent: &Instance| {
+            run.tunnels.of(&self.destination.endpoint).any(|tunnel| {
+                tunnel.agent == agent.member
+                    && tunnel.opened + run.startup_time(Role::Agent) <= start
+            })
+        };
+        run.case.shape.nodes > 1
+            && !run.case.shape.balancer
+            && start < Instant::ZERO + run.startup_time(Role::Node) + FIRST_BACKOFF
+            && !self.destination.agents(run).all(has_returned)
     }
 
     /// Iterates over the processes of the nodes to which agents can connect.
