@@ -208,20 +208,39 @@ impl Policy {
         }
     }
 
-    /// Returns the rules of the server that apply to a site, in the order of their precedence.
+    /// Returns the rules of the server that apply to a site, in the order of their precedence. The
+    /// server has no level-3 data (`spec/protection.md#stored-data`).
     fn server_rules(&self, site: Site) -> Vec<NamedRule> {
+        let without_password = |(pattern, rule)| (pattern, Rule { password: None, ..rule });
+        let mut rules = up_to_final_rule(site, self.file_rules.iter().copied());
+        let unstated = rules.iter().position(|(_, rule)| rule.inherits && !rule.is_ban());
+        let mut wider = unstated.map(|index| rules.split_off(index + 1)).unwrap_or_default();
+
         // In reverse order, the rule for an endpoint comes before the rule for a pattern.
         let managed = self.managed_rules.iter().rev().map(|(pattern, rule)| (*pattern, *rule));
         let is_overridden = self.has_final_file_rule(site.endpoint());
-        let managed = managed.filter(|(_, rule)| !(is_overridden && rule.is_final()));
-        let mut rules = up_to_final_rule(site, self.file_rules.iter().copied());
-        for (pattern, mut rule) in up_to_final_rule(site, managed) {
-            // The password of a managed pattern is only for HTTP, unlike that of one in the file.
-            if pattern.ends_with('*') && !site.is_http() {
+        let managed = managed.filter(|(pattern, rule)| {
+            covers(pattern, site.endpoint()) && !(is_overridden && rule.is_final())
+        });
+        // Below a file rule that omits `inherit`, a managed rule replaces nothing.
+        let mut managed =
+            if unstated.is_some() { managed.collect() } else { up_to_final_rule(site, managed) };
+        // An inheriting password then decides before the other rules that the file rule once hid.
+        let decides = |(_, rule): &NamedRule| rule.inherits && rule.password.is_some();
+        let inheriting_first = unstated.is_some() && managed.iter().any(decides);
+
+        if !site.is_http() {
+            // TCP and UDP omit the passwords of the wider rules, and those of managed patterns.
+            wider = wider.into_iter().map(without_password).collect();
+            for (_, rule) in managed.iter_mut().filter(|(pattern, _)| pattern.ends_with('*')) {
                 rule.password = None;
             }
-            rules.push((pattern, rule));
         }
+        if inheriting_first {
+            rules.extend(managed.extract_if(.., |(_, rule)| !rule.is_final()));
+        }
+        rules.extend(wider);
+        rules.extend(managed);
         rules
     }
 
