@@ -82,7 +82,7 @@ mod tests {
             addr: ([10, 0, 0, 1], 8004).into(),
             versions: (1, 1),
             id: NodeId::parse(b"seven").expect("the node ID is valid"),
-            notes: Vec::new(),
+            metadata: Vec::new(),
         }
     }
 

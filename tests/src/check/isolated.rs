@@ -100,8 +100,8 @@ mod tests {
             generation: 1,
             id: NodeId::parse(b"stranger").expect("the node ID is valid"),
             addr: gossip_addr(98),
-            notes: Vec::new(),
-            pace: gossip::Timing::default(),
+            metadata: Vec::new(),
+            timing: gossip::Timing::default(),
         };
         let mut gossip_machine = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         gossip_machine.handle(Instant::ZERO, gossip::Input::Seeds(vec![gossip_addr(0)]));

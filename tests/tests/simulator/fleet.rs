@@ -94,7 +94,7 @@ fn draining_node_waits_for_dead_agents_only_until_their_tunnels_time_out() {
 fn node_that_restarts_last_regains_tunnels_behind_several_addresses() {
     let run = until_heal(scenario("rolling-addresses", &[]));
     for node in run.instances.alive().filter_map(|instance| run.node(instance)) {
-        let upstreams = node.routes().iter().flat_map(|(_, upstreams)| upstreams);
+        let upstreams = node.routes().entries().flat_map(|(_, upstreams)| upstreams);
         let held = upstreams.filter(|upstream| !upstream.place.is_remote()).count();
         assert!((25..=65).contains(&held), "{held} of 150 tunnels");
     }
