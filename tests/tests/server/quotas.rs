@@ -77,7 +77,7 @@ fn refusal_that_closes_the_connection_has_connection_close() {
         || Rig::with(1, bounded(&[(Quota::ClientConnections, 1), (Quota::AgentConnections, 1)]));
     let limits = Limits { connections: 0, ..Limits::default() };
     let full = Rig::with(1, |config| config.limits = limits.into());
-    for (mut rig, port, request, status) in [
+    for (mut rig, port, request, status) in vec![
         (quotas(), Port::Proxy, GET, "429"),
         (quotas(), Port::Proxy, REGISTER, "429"),
         (quotas(), Port::Upstream, REGISTER, "429"),
