@@ -240,7 +240,9 @@ fn each_scope_manages_only_what_it_may(on: &Runtime) {
     let Some(mut browser) = Browser::start() else { return };
     let (browser, folder) = (&mut browser, Folder::new());
     let keys = folder.write("keys", KEY);
-    let server = Server::start(on, &["--admin.auth.keys-file", &keys, "--proxy.tenant-api=true"]);
+    // Without a state directory, each change has a warning, which a dialog must show.
+    let server =
+        Server::start_bare(on, &["--admin.auth.keys-file", &keys, "--proxy.tenant-api=true"]);
     let submit = |browser: &mut Browser, field: &str, text: &str| {
         browser.fill(field, text);
         browser.press("Enter");
