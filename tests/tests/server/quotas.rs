@@ -73,17 +73,20 @@ fn per_address_connection_quota_applies_across_workers() {
 
 #[test]
 fn refusal_that_closes_the_connection_has_connection_close() {
-    let quotas =
+    let quotas: fn() -> Rig =
         || Rig::with(1, bounded(&[(Quota::ClientConnections, 1), (Quota::AgentConnections, 1)]));
-    let limits = Limits { connections: 0, ..Limits::default() };
-    let full = Rig::with(1, |config| config.limits = limits.into());
-    for (mut rig, port, request, status) in vec![
-        (quotas(), Port::Proxy, GET, "429"),
-        (quotas(), Port::Proxy, REGISTER, "429"),
-        (quotas(), Port::Upstream, REGISTER, "429"),
+    let full = || {
+        let limits = Limits { connections: 0, ..Limits::default() };
+        Rig::with(1, |config| config.limits = limits.into())
+    };
+    for (rig, port, request, status) in [
+        (quotas, Port::Proxy, GET, "429"),
+        (quotas, Port::Proxy, REGISTER, "429"),
+        (quotas, Port::Upstream, REGISTER, "429"),
         (full, Port::Proxy, GET, "503"),
-        (Rig::new(1), Port::Upstream, GET, "404"),
+        (|| Rig::new(1), Port::Upstream, GET, "404"),
     ] {
+        let mut rig = rig();
         let [_, refused] = [(); 2].map(|()| rig.accept(0, port));
         rig.receive(refused, request.as_bytes());
         let text = rig.text(refused).to_lowercase();
