@@ -28,7 +28,8 @@ const REFUSED: [u16; 2] = [403, 407];
 
 /// Starts undeclared agents for the HTTP endpoint `shop` and the TCP endpoint `db`.
 fn agents(on: &Runtime, upstream: SocketAddr, service: &Service, more: &[&str]) -> [Process; 2] {
-    let (target, url) = (service.target(), format!("--connect.url=http://{upstream}"));
+    let target = service.target();
+    let url = format!("--connect.url=http://{upstream}");
     [["http", "shop"], ["tcp", "db"]].map(|[protocol, endpoint]| {
         let mut agent =
             on.run_bare(&[&["agent", protocol, endpoint, &target, &url], more].concat());
@@ -55,7 +56,8 @@ fn visit(proxy: SocketAddr, from: IpAddr, headers: &str) -> [u16; 2] {
 }
 
 fn trial_server_serves_undeclared_endpoints_only_to_its_own_machine(on: &Runtime) {
-    let (server, service) = (Server::start_bare(on, &[]), Service::start("own"));
+    let server = Server::start_bare(on, &[]);
+    let service = Service::start("own");
     let _agents = agents(on, server.upstream, &service, &[]);
     assert_eq!(visit(server.proxy, LOCAL, ""), SERVED);
     for header in ["x-forwarded-for: 127.0.0.1", "forwarded: for=192.0.2.7", "x-real-ip: 192.0.2.7"]
@@ -68,8 +70,10 @@ fn trial_server_serves_undeclared_endpoints_only_to_its_own_machine(on: &Runtime
 }
 
 fn any_setting_that_could_protect_or_publish_a_site_ends_the_trial(on: &Runtime) {
-    let (folder, service) = (Folder::new(), Service::start("own"));
-    let (keys, rules) = (folder.write("keys", KEY), folder.write("rules", "[]"));
+    let folder = Folder::new();
+    let service = Service::start("own");
+    let keys = folder.write("keys", KEY);
+    let rules = folder.write("rules", "[]");
     let token = format!("--connect.token={}", crate::tokens::own("pico-upstream", &["*"], 600));
     let seed = Server::start_bare(on, &[]);
     for (flag, expected) in [
@@ -91,7 +95,8 @@ fn any_setting_that_could_protect_or_publish_a_site_ends_the_trial(on: &Runtime)
 }
 
 fn lower_security_levels_cause_a_warning_and_open_nothing(on: &Runtime) {
-    let (folder, service) = (Folder::new(), Service::start("own"));
+    let folder = Folder::new();
+    let service = Service::start("own");
     for level in [1, 2] {
         let state = folder.0.join(format!("state-{level}"));
         let text = format!("security-level: {level}\nstate-dir: {}", state.display());
@@ -105,7 +110,8 @@ fn lower_security_levels_cause_a_warning_and_open_nothing(on: &Runtime) {
 }
 
 fn local_cluster_has_the_grant_with_any_settings(on: &Runtime) {
-    let (folder, service) = (Folder::new(), Service::start("own"));
+    let folder = Folder::new();
+    let service = Service::start("own");
     let config = folder.write("nodes.yaml", "proxy.public-url: http://*.localhost");
     let local = Local::start_as(on.command(), &["--nodes=2", "--server-config", &config]);
     let _agents = agents(on, local.upstream, &service, &[]);
@@ -132,7 +138,8 @@ fn balancer_of_a_local_cluster_does_not_extend_the_grant_to_other_machines(on: &
 }
 
 fn log_and_status_name_a_closed_endpoint(on: &Runtime) {
-    let (mut server, service) = (Server::start(on, &[]), Service::start("own"));
+    let mut server = Server::start(on, &[]);
+    let service = Service::start("own");
     let token = format!("--connect.token={TOKEN}");
     let _agents = agents(on, server.upstream, &service, &[&token]);
     let names_it = |line: &str| line.contains("shop") && line.contains("public");

@@ -432,7 +432,8 @@ mod tests {
     }
 
     fn assert_admits_no_more(new: &Rules, old: &Rules) {
-        let (now, before) = (new.combine("a-x").unwrap(), old.combine("a-x").unwrap());
+        let now = new.combine("a-x").unwrap();
+        let before = old.combine("a-x").unwrap();
         for client in (0..4).map(|index| Some(address(index))) {
             let admits = |rule: &EffectiveRule<'_>| rule.check_client_address(client).is_ok();
             assert!(admits(&before) || !admits(&now), "{new:?}");
@@ -442,7 +443,8 @@ mod tests {
             let exempts = |rule: &EffectiveRule<'_>| rule.exempt_scope().exempts_preflights;
             assert!(exempts(&before) || !exempts(&now), "{new:?}");
         }
-        let (now, before) = (new.of_raw("a-x").unwrap(), old.of_raw("a-x").unwrap());
+        let now = new.of_raw("a-x").unwrap();
+        let before = old.of_raw("a-x").unwrap();
         assert!(now.closes_ports(false) || !before.closes_ports(false), "{new:?}");
         let is_public = |rule: &EffectiveRule<'_>| *rule.authentication() == Authentication::Public;
         assert!(is_public(&before) || !is_public(&now), "{new:?}");
@@ -451,7 +453,8 @@ mod tests {
     #[test]
     fn rule_without_inherit_admits_nobody_whom_it_refused_as_a_replacing_rule() {
         let both = [Inheritance::Off, Inheritance::Stated];
-        let (exact, shared) = (variants("a-x", 2, &both), variants("a-*", 3, &both));
+        let exact = variants("a-x", 2, &both);
+        let shared = variants("a-*", 3, &both);
         let wide = variants("*", 1, &[Inheritance::Unstated]);
         for narrow in variants("a-x", 0, &[Inheritance::Unstated]).iter().flatten() {
             for (wide, requires_tokens) in
