@@ -126,7 +126,7 @@ pub enum HealthFailure {
     Status(u16),
 }
 
-/// Describes `reason` for the agent's log, to which the usual text of `BadResponse` refers.
+/// Returns the text of `reason` for the log. The usual text of `BadResponse` only points to the log.
 fn response_detail(reason: Reason) -> String {
     if reason == Reason::BadResponse {
         "check that the service speaks HTTP on this port".into()

@@ -61,7 +61,7 @@ struct ItemReader<'a> {
     has_https: bool,
 }
 
-/// What distinguishes a listener from the others.
+/// The endpoint and service address that identify a listener.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ListenerAddress {
     endpoint: EndpointId,
