@@ -1,4 +1,12 @@
 //! Random faults over months, and the invariants that must hold throughout.
+//!
+//! - No served certificate expires while the CA is reachable and can validate the name.
+//! - No rate limit is exceeded, and no request precedes `Retry-After`, within the bounds and
+//!   exceptions of the client's schedule.
+//! - Restarting or adding nodes orders nothing, and the death of the ordering node causes no second
+//!   certificate.
+//! - A partition costs at most one certificate per name and side for each renewal.
+//! - The CA never validates a challenge while a resolver can have cached a response without it.
 
 use super::{Cluster, DAY, HOUR, MINUTE, Policy, Quirk};
 use crate::draw::Draw as _;

@@ -1,4 +1,4 @@
-//! A simulated CA, and two ways to run ACME clients against it (`spec/acme.md#invariants`).
+//! A simulated CA, and two ways to run ACME clients against it.
 //!
 //! [`CaServer`] and [`AcmeDriver`] are actors of the main simulator, which covers the first orders
 //! of real nodes. That simulator would spend days on the gossip of months, so [`Cluster`] models

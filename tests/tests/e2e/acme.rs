@@ -1,4 +1,4 @@
-//! Automatic certificates from Pebble (`spec/acme-node.md`). Clients trust only Pebble's root.
+//! Automatic certificates from Pebble. Clients trust only Pebble's root.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(unix)]
 

@@ -1,4 +1,4 @@
-//! HTTP challenges on a node's ports (`spec/acme-node.md`).
+//! HTTP challenges on a node's ports.
 
 use crate::server::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};

@@ -1,4 +1,4 @@
-//! The rate limit and the bandwidth limit of a tenant (`spec/usage.md`).
+//! The rate limit and the bandwidth limit of a tenant.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

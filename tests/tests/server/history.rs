@@ -1,4 +1,4 @@
-//! The rules of the history (`spec/history.md`).
+//! The rules of the history.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::history_kit::{Net, START_MS, agent, column, id, story};
@@ -566,7 +566,7 @@ fn agent_instance_and_outage_headers_are_bounded_and_ignored_if_malformed() {
 
 #[test]
 fn the_specification_lists_every_reason_with_its_code() {
-    let rows = table::rows(&table::page("history.md"), "reason");
+    let rows = table::rows(&table::page("admin.md"), "reason");
     let listed = rows.iter().map(|row| (row[0].clone(), row[1].parse::<u8>().unwrap()));
     assert!(listed.eq(Cause::ALL.iter().map(|cause| (cause.name().to_owned(), cause.code()))));
     assert!(Cause::ALL.iter().map(|cause| cause.code()).eq((1..).take(Cause::ALL.len())));
@@ -575,7 +575,7 @@ fn the_specification_lists_every_reason_with_its_code() {
 #[test]
 fn example_records_in_the_specification_are_decoded() {
     let mut net = Net::new(1, Options::default());
-    for row in table::rows(&table::page("history.md"), "record key") {
+    for row in table::rows(&table::page("objects.md"), "record key") {
         let (kind, key) = (Kind::new(row[1].parse().unwrap()).unwrap(), row[0].as_bytes().into());
         let value = Some(HEXLOWER.decode(row[2].replace(' ', "").as_bytes()).unwrap().into());
         net.nodes[0]

@@ -1,4 +1,4 @@
-//! Traffic by endpoint, and traces of failed requests (`spec/traffic.md`).
+//! Traffic by endpoint, and traces of failed requests.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

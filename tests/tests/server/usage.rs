@@ -1,4 +1,4 @@
-//! The usage of tenants (`spec/usage.md`).
+//! The usage of tenants (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

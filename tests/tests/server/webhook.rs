@@ -1,4 +1,4 @@
-//! The rules of the webhook (`spec/webhook.md`).
+//! The rules of the webhook.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::history_kit::{Net, START_MS, agent, id, instance_id};

@@ -1,4 +1,4 @@
-//! The DNS responder for ACME challenges (`spec/acme-node.md`).
+//! The DNS responder for ACME challenges.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use pico_core::host::{Action, Host as _, Input, Port};

@@ -1,4 +1,9 @@
 //! Measures the data that a worker's connections hold, and selects the calls to reset.
+//!
+//! The ledger asks the connections that have changed to list their buffers, so a new kind of buffer
+//! must appear in its connection's `list_buffers`. Charging bytes as they move would cost
+//! instructions in every request, and charging streams would miss a response that has arrived
+//! completely but is not read.
 
 use super::{Account, MemoryBudget, Pressure};
 use crate::basics::id::StreamId;

@@ -1,5 +1,4 @@
-//! Chooses the account for an order, and replaces an account that the CA has deactivated
-//! (`spec/acme.md#accounts`).
+//! Chooses the account for an order, and replaces an account that the CA has deactivated.
 
 use super::dates::HOUR;
 use super::failure::Failure;

@@ -1,5 +1,5 @@
 //! Records how an attempt to obtain a certificate starts and ends, from which all nodes derive the
-//! time and the challenge type of the next attempt (`spec/acme.md#failures-and-rate-limits`).
+//! time and the challenge type of the next attempt.
 
 use super::dates::MINUTE;
 use super::failure::{Cause, Failure};

@@ -1,4 +1,4 @@
-//! Automatic certificates: an ACME client (RFC 8555) for a cluster (`spec/acme.md`).
+//! Automatic certificates: an ACME client (RFC 8555) for a cluster.
 //!
 //! Each node runs one [`Manager`]. The managers share the account, the certificates and the state
 //! of every order as replicated records, so any node can continue an order that another node

@@ -1,5 +1,4 @@
-//! An order that waits for a slow DNS command while the node works on other names
-//! (`spec/acme.md#slow-dns-commands`).
+//! An order that waits for a slow DNS command while the node works on other names.
 
 use super::node_state::NodeState;
 use super::options::{CertificateSpec, ChallengeType};

@@ -1,5 +1,5 @@
 //! Coordination between nodes without a lock: ranks, claims and acknowledgments
-//! (`spec/acme.md#coordination`).
+//! (`spec/objects.md#acme-records`).
 
 use super::message::Challenge;
 use super::store::{OrderClaim, Store};

@@ -3,6 +3,10 @@
 //!
 //! The constants keep a cluster below the rate limits of Let's Encrypt: 5 failed validations per
 //! name and hour, and 300 orders per account in 3 hours.
+//!
+//! There are two exceptions, in which only the CA's `Retry-After` applies. Counting certificates
+//! per registered domain would need the public suffix list. The two sides of a partition can
+//! together fail more validations than the limit.
 
 use super::dates::{DAY, HOUR, MINUTE};
 use super::message::RenewalState;

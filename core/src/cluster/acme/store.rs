@@ -1,4 +1,4 @@
-//! This node's copy of the ACME records, decoded (`spec/acme.md#records`).
+//! This node's copy of the ACME records, decoded (`spec/objects.md#acme-records`).
 
 use super::crypto::{Crypto, Leaf};
 use super::dates::DAY;

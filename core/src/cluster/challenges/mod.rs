@@ -1,4 +1,4 @@
-//! Answers the challenges with which an ACME CA validates names (`spec/acme-node.md`).
+//! Answers the challenges with which an ACME CA validates names.
 
 mod dns;
 mod http;

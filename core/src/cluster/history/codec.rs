@@ -1,4 +1,4 @@
-//! The encoding of an endpoint's history (`spec/history.md`), and its basic types.
+//! The encoding of an endpoint's history (`spec/objects.md`), and its basic types.
 
 use super::agent_report::ERRORS_MAX;
 use super::entry::{Agent, Entry, Kind, TEXT_MAX, TokenTimes};

@@ -1,4 +1,4 @@
-//! The deleted tenants, whose history must not return (`spec/history.md`).
+//! The deleted tenants, whose history must not return.
 
 use super::unattributed::FailureSeries;
 use super::{Agent, Millis};

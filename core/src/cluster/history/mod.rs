@@ -1,5 +1,4 @@
-//! The history of agents' connections, and the webhook that reports outages (`spec/history.md`,
-//! `spec/webhook.md`).
+//! The history of agents' connections, and the webhook that reports outages (`spec/objects.md`).
 //!
 //! Each endpoint has one [replicated record](crate::cluster::records), whose value is a bounded set of
 //! entries. Any node can add entries. The last writer of a record wins, so a node that receives a

@@ -1,4 +1,4 @@
-//! The replicated state of an endpoint's latest webhook event (`spec/webhook.md`).
+//! The replicated state of an endpoint's latest webhook event (`spec/objects.md`).
 
 use super::{Cause, Millis};
 use crate::basics::id::InstanceId;

@@ -4,6 +4,10 @@
 //! Each object is a replicated record whose value is an [`Entry`]. The [`Index`] decodes changed
 //! records into a [`Registry`], which all parts of the node share and enforce. The routes that
 //! change the objects are in `server::management`.
+//!
+//! Entries have version vectors, because a wrong clock or a partition must not undo the removal of
+//! access. The registry is copy-on-write, and each recipient compares it with its previous copy by
+//! pointer, so the cost of a change does not depend on the number of tenants.
 
 pub(crate) mod domain;
 mod domain_index;

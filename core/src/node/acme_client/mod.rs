@@ -1,5 +1,5 @@
-//! A node's ACME client (`spec/acme-node.md`): connects a [`Manager`] to the control plane, and
-//! decides which names need certificates. The driver runs it on a thread of its own.
+//! A node's ACME client: connects a [`Manager`] to the control plane, and decides which names need
+//! certificates. The driver runs it on a thread of its own.
 
 mod names;
 

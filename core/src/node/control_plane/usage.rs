@@ -1,4 +1,4 @@
-//! Stores the usage of tenants, and hands it over to other nodes at shutdown (`spec/usage.md`).
+//! Stores the usage of tenants, and hands it over to other nodes at shutdown.
 
 use super::io::Io;
 use super::membership::{Membership, Purpose};

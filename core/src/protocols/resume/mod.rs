@@ -2,6 +2,9 @@
 //!
 //! The forwarder and the agent each run a [`Machine`]. Nodes only route calls by their ticket, and
 //! observe the records in transit.
+//!
+//! To resume, a node tries the endpoint's upstreams in turn. Resuming is rare, so this search costs
+//! less than gossiping every listener.
 
 mod buffer_limit;
 pub(crate) mod handshake;

@@ -1,4 +1,8 @@
 //! The parts of TCP endpoints that nodes, agents and clients share (`spec/tcp.md`).
+//!
+//! A connection is one call that uses the raw stream after an HTTP upgrade, so it needs no frames
+//! of its own, and inherits routing, credit and failover. Drivers set a linger time of zero on its
+//! socket until both directions have ended, so that even a killed process resets the connection.
 
 pub(crate) mod call;
 pub(crate) mod postgres;

@@ -3,6 +3,9 @@
 //! A *flow* is the traffic between one client address and one local address. Drivers present each
 //! flow as a connection whose bytes are datagrams with a length prefix, so nodes and agents treat it
 //! like a TCP connection. The types here convert between the two forms, and decide what to drop.
+//!
+//! A datagram cannot be dropped once it is in a tunnel, so the RPC layer releases little credit to
+//! a flow at a time, however large its window is.
 
 mod client_key;
 mod eviction;

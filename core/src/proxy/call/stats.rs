@@ -1,4 +1,4 @@
-//! What a client's call contributes to the traffic statistics (`spec/traffic.md`).
+//! What a client's call contributes to the traffic statistics.
 
 use super::{Call, ResponseProgress};
 use crate::basics::id::InstanceId;
@@ -178,7 +178,7 @@ impl Call {
         sample
     }
 
-    /// Decides what counts as usage (`spec/usage.md`).
+    /// Decides what counts as usage.
     #[inline]
     fn billing(&self, has_ended: bool) -> Billing {
         if self.stats.responded_at.is_some() {

@@ -1,4 +1,4 @@
-//! The clients that have recently used each endpoint (`spec/traffic.md#recent-clients`).
+//! The clients that have recently used each endpoint.
 
 use super::Sample;
 use crate::basics::occupancy::Occupancy;

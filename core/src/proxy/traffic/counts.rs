@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The number, outcomes, latencies and bytes of a set of requests.
 ///
 /// All counters are in one array, so that adding and encoding treat them alike. Nodes exchange the
-/// indexes (`spec/traffic.md`), which therefore must not change.
+/// indexes (`spec/link.md`), which therefore must not change.
 #[derive(Clone)]
 pub struct Counts([u64; COUNTER_COUNT]);
 

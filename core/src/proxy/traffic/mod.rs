@@ -1,8 +1,10 @@
-//! Traffic statistics by endpoint, and traces of failed and slow requests (`spec/traffic.md`).
+//! Traffic statistics by endpoint, and traces of failed and slow requests.
 //!
 //! A client's call yields [`Sample`]s. Each worker adds them up in its [`Meter`], and sends the sums
 //! to the control plane every two seconds and before it answers a query. The control plane's
 //! [`Store`] keeps the time series, so their memory does not grow with the number of workers.
+//!
+//! The statistics change too often to replicate, so a query adds up the data of all nodes.
 
 mod activity;
 mod cause;

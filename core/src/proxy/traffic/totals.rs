@@ -1,4 +1,4 @@
-//! The part of the traffic that counts as a tenant's usage (`spec/usage.md`).
+//! The part of the traffic that counts as a tenant's usage.
 
 use super::Sample;
 

@@ -1,4 +1,4 @@
-//! Checks the claims of an ID token, and reads the account from them (`spec/login-provider.md`).
+//! Checks the claims of an ID token, and reads the account from them (`spec/login.md`).
 
 use crate::auth::{Claims, has_audience, numeric_date};
 use pico_core::internal::revocations::CLOCK_SKEW;

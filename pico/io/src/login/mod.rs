@@ -1,5 +1,5 @@
-//! The identity provider for browser login (`spec/login-provider.md`): its discovery, and the
-//! exchange of an authorization code for an identity. The rest of the login is in core.
+//! The identity provider for browser login (`spec/login.md`): its discovery, and the exchange of an
+//! authorization code for an identity. The rest of the login is in core.
 
 pub mod claims;
 mod github;

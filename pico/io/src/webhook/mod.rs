@@ -1,5 +1,5 @@
-//! Signs and sends the webhook's requests (`spec/webhook.md`). The control plane decides what to
-//! send and when to retry.
+//! Signs and sends the webhook's requests. The control plane decides what to send and when to
+//! retry.
 
 use crate::http_client::{Client, Error, Request, Url};
 use crate::log;

@@ -1,4 +1,4 @@
-//! Fuzzes the DNS responder for ACME challenges (`spec/acme-node.md`).
+//! Fuzzes the DNS responder for ACME challenges.
 
 use crate::choices::Choices;
 use bytes::BytesMut;

@@ -1,4 +1,4 @@
-//! `pico init` and `pico doctor` beside nginx and Caddy (`spec/web-server.md`).
+//! `pico init` and `pico doctor` beside nginx and Caddy.
 //!
 //! Each test has the real ports 80 and 443 in a network namespace that has no route to the outside.
 #![cfg(target_os = "linux")]

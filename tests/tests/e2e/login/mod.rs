@@ -1,4 +1,4 @@
-//! Tests of browser login with real nodes and a mock provider (`spec/login-provider.md`).
+//! Tests of browser login with real nodes and a mock provider (`spec/login.md`).
 
 mod chromium;
 mod drift;

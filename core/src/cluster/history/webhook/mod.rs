@@ -1,7 +1,11 @@
-//! Decides when to report that an endpoint went offline or came back (`spec/webhook.md`).
+//! Decides when to report that an endpoint went offline or came back.
 //!
 //! The sender compares each endpoint's state with the latest event in the endpoint's record. All
 //! progress is in the records, so another node can take over at any time.
+//!
+//! A node that has lost its own network becomes a sender too, and sees every endpoint as offline.
+//! Its event is *false* if the history later shows a tunnel that was open at that time. A false
+//! event is canceled if it is unsent, and otherwise followed by an `online` event.
 
 mod options;
 mod queue;

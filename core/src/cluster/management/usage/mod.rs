@@ -1,4 +1,4 @@
-//! The usage of tenants by day, stored in replicated records (`spec/usage.md`).
+//! The usage of tenants by day, stored in replicated records (`spec/objects.md`).
 
 mod ledger;
 mod page;

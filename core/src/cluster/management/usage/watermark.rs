@@ -1,4 +1,4 @@
-//! Which days each node of a cluster can still add usage to (`spec/usage.md`).
+//! Which days each node of a cluster can still add usage to (`spec/objects.md`).
 //!
 //! Gossip forgets the other nodes in a restart, and does not know what they have yet to write.
 

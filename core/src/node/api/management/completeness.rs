@@ -1,4 +1,4 @@
-//! Whether this node's records cover the whole cluster (`spec/usage.md#completeness`).
+//! Whether this node's records cover the whole cluster (`spec/management.md#usage`).
 
 use super::Transaction;
 use crate::basics::prelude::*;

@@ -1,4 +1,4 @@
-//! `GET /usage` (`spec/usage.md`).
+//! `GET /usage` (`spec/management.md`).
 
 use super::completeness::Completeness;
 use super::{Error, Output, Transaction};

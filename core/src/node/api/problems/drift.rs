@@ -1,4 +1,6 @@
 //! The problems of nodes that would decide differently on the same request.
+//!
+//! Digests ignore paths, formatting, the names of token rules, and any order that has no effect.
 
 use super::list::List;
 use crate::basics::prelude::*;

@@ -1,4 +1,4 @@
-//! Collects from all nodes the restrictions that agents enforce themselves (`spec/traffic.md`).
+//! Collects from all nodes the restrictions that agents enforce themselves (`spec/admin.md`).
 
 use super::part::{MERGED_MAX, part_endpoint_limit};
 use crate::basics::prelude::*;

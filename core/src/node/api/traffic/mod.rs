@@ -1,4 +1,4 @@
-//! The cluster-wide queries for traffic and for failed requests (`spec/traffic.md`).
+//! The cluster-wide queries for traffic and for failed requests (`spec/admin.md`).
 
 mod agent_access;
 mod clients;

@@ -4,6 +4,8 @@
 //! A request gets a [second attempt](super::second_attempts), and a flow
 //! [moves](super::flow_moves). Without a silent target, a sweep only forgets the second attempts
 //! of calls that have ended.
+//!
+//! Sweeping spares each call a timer and a table entry of its own.
 
 use super::pings::Purpose;
 use super::second_attempts::{Leftover, Outcome, SecondAttempts};

@@ -1,5 +1,4 @@
-//! The checks of a web server that forwards requests to the node on the same machine
-//! (`spec/web-server.md`).
+//! The checks of a web server that forwards requests to the node on the same machine.
 
 use super::context::Context;
 use super::origin::Origin;

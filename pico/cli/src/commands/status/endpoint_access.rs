@@ -1,4 +1,4 @@
-//! The URLs of endpoints, and who may connect to them (`spec/traffic.md`).
+//! The URLs of endpoints, and who may connect to them.
 
 use super::{PAGE_ROWS_MAX, view};
 use crate::commands::admin::Session;

@@ -1,4 +1,4 @@
-//! The `acme.*` keys, which configure automatic certificates (`spec/acme-node.md`).
+//! The `acme.*` keys, which configure automatic certificates.
 
 use super::Server;
 use crate::config::key::{Key, key};

@@ -2,6 +2,9 @@
 //!
 //! A dial completes only when the service accepts the connection. A call that the service never
 //! accepts has therefore not started, and a node can safely send it to another agent.
+//!
+//! Unlike a socket, a pipe shows whether the service has read a request, so even a POST can be
+//! retried when a service shuts down. It also has no local port that could bypass the access rules.
 
 mod pipe;
 #[cfg(test)]

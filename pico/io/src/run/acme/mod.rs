@@ -1,5 +1,4 @@
-//! Runs a node's ACME client and its DNS responder, on threads of their own
-//! (`spec/acme-node.md`).
+//! Runs a node's ACME client and its DNS responder, on threads of their own.
 
 mod client;
 mod dns;

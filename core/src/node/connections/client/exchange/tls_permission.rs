@@ -1,5 +1,5 @@
 //! Tells a web server in front of the node which names may get a certificate
-//! (`spec/web-server.md`).
+//! (`spec/admin.md`).
 
 use super::admission::SuspendedRequest;
 use super::{ConnectionReuse, Exchange};

@@ -1,4 +1,4 @@
-//! The bandwidth limits of tenants (`spec/usage.md`).
+//! The bandwidth limits of tenants.
 //!
 //! The entry node's worker delays the stream events from a callee: data to slow down a download,
 //! and credit to slow down an upload. To the call, that looks like a slow service. To a tunnel or
