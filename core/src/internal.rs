@@ -34,7 +34,7 @@ pub mod agent {
     pub use crate::agent::settings::{UNIX_SCHEME, describe_unix_socket_fault, unix_socket_path};
     pub use crate::agent::status::{Outcomes, Status};
     pub use crate::protocols::protection::{
-        AccessReport, DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE,
+        AccessReport, DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE, REMOTE_AGENT, REMOTE_AGENT_MESSAGE,
     };
 }
 

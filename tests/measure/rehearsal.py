@@ -225,7 +225,7 @@ def write_files(directory: Path, heartbeat: str, tunnels: int, drain_delay: str)
     directory.mkdir()
     (directory / "hosts").write_text("127.0.0.1 localhost\n" + "".join(f"{node} pico.test\n" for node in NODES))
     (directory / "pico.yaml").write_text(json.dumps({
-        "upstream": {"heartbeat": heartbeat},
+        "upstream": {"bind-addr": ":8002", "heartbeat": heartbeat},
         "cluster": {"join": [f"{node}:8004" for node in NODES], "insecure": True},
         "drain-delay": drain_delay, "grace-period": f"{GRACE_PERIOD}s", "workers": 2}))
     (directory / "agent.yaml").write_text(json.dumps({

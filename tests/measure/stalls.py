@@ -117,7 +117,8 @@ def start_tunnel(stack: contextlib.ExitStack, pico: str, link: Link, node_flags:
                  agent_flags: list[str]) -> None:
     rules = Path(stack.enter_context(tempfile.TemporaryDirectory()), "endpoints.yaml")
     rules.write_text("- { endpoint: echo, access: public }\n")
-    start(stack, pico, "server", "--log.level=off", f"--proxy.endpoints-file={rules}", *node_flags)
+    start(stack, pico, "server", "--log.level=off", "--upstream.bind-addr=:8002",
+          f"--proxy.endpoints-file={rules}", *node_flags)
     with link.home():
         serve(ECHO_PORT, echoes=True)
         start(stack, pico, "agent", "tcp", "echo", f"127.0.0.1:{ECHO_PORT}", "--log.level=off",

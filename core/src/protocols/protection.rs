@@ -268,6 +268,13 @@ impl AccessReport {
 pub(crate) const ACCESS_REPORTS_HEADER: &str = "x-pico-access";
 /// The code with which an agent gives up a listener that needs login on a server without it.
 pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
+/// The code that an agent reports if the server accepts only the agents on its own machine.
+pub const REMOTE_AGENT: &str = "remote_agent";
+/// The message of that refusal. Its code on the wire is `forbidden`, which every agent treats as
+/// permanent.
+pub const REMOTE_AGENT_MESSAGE: &str = "the server has no authentication for agents, so it accepts \
+    them only from its own machine; on the server, set upstream.auth.keys-file or \
+    upstream.tls.client-ca, or on a trusted network set upstream.bind-addr";
 /// The code with which an agent gives up an open listener that a protected agent has displaced.
 pub const DISPLACED: &str = "displaced";
 /// The code with which an agent gives up a generated name that another machine serves.

@@ -9,7 +9,8 @@
 state-dir: /var/lib/pico
 
 # Clients connect to port 8001 and agents to port 8002. The admin port, 8003, listens on loopback
-# only. By default, none of the three uses TLS or authentication. To enable TLS and agent tokens:
+# only. By default, none of the three uses TLS or authentication, and only agents on this machine
+# are accepted. To enable TLS, and tokens for agents on other machines:
 
 #proxy:
 #  bind-addr: :443

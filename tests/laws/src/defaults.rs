@@ -1,8 +1,9 @@
 //! The configuration with which `pico server` runs by default.
 //!
 //! Test harnesses start from it, so that they test the mode that ships. `project::defaults` compares
-//! it with the result of the real loader. The only difference is that a harness never runs a trial
-//! server, so an endpoint is closed unless it is protected or declared public.
+//! it with the result of the real loader. A harness differs in two ways. It never runs a trial
+//! server, so an endpoint is closed unless it is protected or declared public. It also accepts agents
+//! from other machines, as with an explicit `upstream.bind-addr`.
 
 use core::net::{Ipv6Addr, SocketAddr};
 use core::time::Duration;

@@ -108,6 +108,11 @@ impl Run {
         config.startup_hold = defaults::STARTUP_HOLD;
         config.proxy_address = Some(SocketAddr::new(member.ip(), PORTS[0].1));
         config.trial = Trial::Never;
+        // The simulator replaces the addresses, and runs agents on machines of their own.
+        config.local_agent_ports.clear();
+        config.is_disposable = !shape.disk;
+        // A simulated disk starts empty, without the record that `pico init` writes.
+        config.requires_state = false;
         config.endpoint_metrics = usize::MAX;
         pico_io::admin::enable_admin_pages(&mut config);
         if shape.public_ports {

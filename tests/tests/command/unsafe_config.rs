@@ -245,12 +245,17 @@ fn unauthenticated_agents_beyond_loopback_cause_a_warning(on: &'static Runtime) 
     folder.run(&["cert", "server", "a"], &[]);
     let mtls = "--upstream.tls.cert a.pem --upstream.tls.key a.key --upstream.tls.client-ca ca.pem";
     for (arguments, port) in [
-        ("server", Some("upstream")),
+        ("server", None),
+        ("server --upstream.bind-addr :8002", Some("upstream")),
         ("server --upstream.bind-addr 10.0.0.1:1 --proxy.auth.keys-file keys", Some("upstream")),
         ("server --upstream.bind-addr [::1]:1", None),
         ("server --upstream.auth.keys-file keys --proxy.agents true", None),
         (&format!("server {mtls}"), None),
-        (&format!("server {mtls} --upstream.tls.client-auth optional"), Some("upstream")),
+        (&format!("server {mtls} --upstream.tls.client-auth optional"), None),
+        (
+            &format!("server {mtls} --upstream.tls.client-auth optional --upstream.bind-addr :1"),
+            Some("upstream"),
+        ),
         ("cluster", None),
         ("cluster --upstream.bind-addr :1", Some("upstream")),
     ] {

@@ -13,6 +13,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 pico_sim::once!(
     trial_server_serves_undeclared_endpoints_only_to_its_own_machine,
+    bare_server_accepts_agents_of_other_machines_only_at_an_explicit_address,
     any_setting_that_could_protect_or_publish_a_site_ends_the_trial,
     lower_security_levels_cause_a_warning_and_open_nothing,
     local_cluster_has_the_grant_with_any_settings,
@@ -67,6 +68,40 @@ fn trial_server_serves_undeclared_endpoints_only_to_its_own_machine(on: &Runtime
     if configure_network(&["address add 192.0.2.7 dev lo"]) {
         assert_eq!(visit(server.proxy, [192, 0, 2, 7].into(), ""), REFUSED);
     }
+}
+
+fn bare_server_accepts_agents_of_other_machines_only_at_an_explicit_address(on: &Runtime) {
+    // Connections to the first address come from the second, as if from another machine.
+    if !configure_network(&[
+        "address add 192.0.2.1 dev lo",
+        "address add 192.0.2.7 dev lo",
+        "route replace local 192.0.2.1 dev lo src 192.0.2.7 table local",
+    ]) {
+        return;
+    }
+    let folder = Folder::new();
+    let service = Service::start("own");
+    let remote = SocketAddr::from(([192, 0, 2, 1], 8002));
+    let start = |flags: &[&str]| {
+        let mut server = on.run_bare(&[&["server", "--workers=1"], flags].concat());
+        server.wait_for("the server", |line| line.contains("\"ready\"").then_some(()));
+        server
+    };
+
+    let mut server = start(&[]);
+    let _local = agents(on, ([192, 0, 2, 7], 8002).into(), &service, &[]);
+    // The server ignores a token, so waiting for another token would not help.
+    let token = format!("--connect.token-file={}", folder.write("token", TOKEN));
+    let url = format!("--connect.url=http://{remote}");
+    let mut agent = on.run_bare(&["agent", "http", "shop", &service.target(), &url, &token]);
+    let names_keys = |line: &str| line.contains("upstream.bind-addr").then_some(());
+    agent.wait_for("the refusal", names_keys);
+    assert!(!agent.wait().status.success());
+    server.wait_for("the refusal", names_keys);
+    server.kill();
+
+    let _server = start(&["--upstream.bind-addr=:8002"]);
+    agents(on, remote, &service, &[]);
 }
 
 fn any_setting_that_could_protect_or_publish_a_site_ends_the_trial(on: &Runtime) {

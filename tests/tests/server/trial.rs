@@ -15,6 +15,9 @@ const LOCAL: &str = "127.0.0.1:5";
 const REMOTE: &str = "192.0.2.7:5";
 const GET: &str = "GET / HTTP/1.1\r\nhost: a.test\r\n";
 const CONNECT: &str = "CONNECT a:1 HTTP/1.1\r\nhost: a:1\r\n";
+const REGISTER: &str = "GET /pico/v1/listener/a HTTP/1.1\r\nhost: pico\r\nconnection: upgrade\r\n\
+    upgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-protocol: pico.rpc.v1\r\n\
+    sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 /// Stands for the status of a request that has reached its agent.
 const ADMITTED: u16 = 0;
 
@@ -76,6 +79,38 @@ fn only_clients_on_the_own_machine_have_the_grant() {
         [403, 407]
     );
     assert_eq!(Site::new(Trial::Never).visit(LOCAL, ""), [403, 407]);
+}
+
+#[test]
+fn port_for_local_agents_refuses_other_machines_and_local_proxies() {
+    let register = |restricted: &[Port], port, peer, header: &str| {
+        let mut rig = Rig::with(1, |config| {
+            config.agents_on_proxy_port = true;
+            config.local_agent_ports = restricted.into();
+        });
+        let mut info = ConnectionInfo::default();
+        info.local = "192.0.2.1:8002".parse().ok();
+        let agent = rig.accept_from_with(0, port, peer, info);
+        rig.receive(agent, format!("{REGISTER}{header}\r\n").as_bytes());
+        rig.text(agent)
+    };
+    for port in [Port::Upstream, Port::Proxy] {
+        for peer in [LOCAL, "[::1]:5", "[::ffff:127.0.0.1]:5", "192.0.2.1:5"] {
+            assert!(register(&[port], port, peer, "").starts_with("HTTP/1.1 101"), "{peer}");
+        }
+        for (peer, header) in [
+            (REMOTE, ""),
+            (REMOTE, "x-forwarded-for: 127.0.0.1\r\n"),
+            (LOCAL, "x-forwarded-for: 192.0.2.7\r\n"),
+            (LOCAL, "forwarded: for=192.0.2.7\r\n"),
+            (LOCAL, "x-real-ip: 192.0.2.7\r\n"),
+        ] {
+            let refusal = register(&[port], port, peer, header);
+            assert!(refusal.starts_with("HTTP/1.1 403"), "{peer} {header}: {refusal}");
+            assert!(refusal.contains("upstream.bind-addr"), "{refusal}");
+            assert!(register(&[], port, peer, header).starts_with("HTTP/1.1 101"));
+        }
+    }
 }
 
 #[test]

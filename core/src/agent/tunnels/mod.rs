@@ -29,7 +29,7 @@ use crate::cluster::history::AgentReport;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
-use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED};
+use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED, REMOTE_AGENT};
 use crate::protocols::tunnel::Refusal;
 use crate::protocols::{rpc, tcp};
 use crate::routing::EndpointId;
@@ -493,10 +493,13 @@ impl Tunnels {
             }
             code = tcp::UNSUPPORTED_ERROR_CODE.into();
         }
+        if refusal.is_for_remote_agent() {
+            code = REMOTE_AGENT.into();
+        }
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
         // A listener that has been online keeps retrying anyway, so a new token should wake it.
         let awaits_token = self.can_refresh_token || self.group(at).was_online;
-        let by_token = awaits_token && matches!(status, 401 | 403);
+        let by_token = awaits_token && matches!(status, 401 | 403) && code != REMOTE_AGENT;
         if by_token {
             self.registration_mut(at).rejected_token_generation = Some(token);
         }

@@ -28,7 +28,7 @@ use crate::protocols::tunnel::node::{LINK_PATH, SYNC_PATH};
 use crate::protocols::ws;
 use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
 pub(in crate::node) use credentials::Credentials;
-pub(in crate::node) use endpoint::{Refusal, check_path_and_method};
+pub(in crate::node) use endpoint::{Refusal, check_path_and_method, is_own_machine};
 pub(in crate::node) use forwarded::EntryChecks;
 use http::Method;
 pub(in crate::node) use login::{LoginRoute, Visitor};
@@ -45,6 +45,8 @@ pub(in crate::node) struct Admission {
     draining: bool,
     /// Whether the worker has reached its limit of concurrent queries from other nodes.
     pub(in crate::node) is_query_limit_reached: bool,
+    /// Whether the connection comes from the node's own machine.
+    pub(in crate::node) is_peer_local: bool,
     pub(in crate::node) snapshot: Arc<Snapshot>,
     pub(in crate::node) config: Arc<NodeConfig>,
 }
@@ -70,6 +72,7 @@ impl Admission {
             over_limit_reason: full.then_some(Reason::Overloaded),
             draining: false,
             is_query_limit_reached: false,
+            is_peer_local: false,
             snapshot: Arc::clone(snapshot),
             config: Arc::clone(config),
         }

@@ -84,6 +84,9 @@ pub struct NodeConfig {
     pub https_port: Option<u16>,
     /// Whether agents may also register on the proxy port. The default is `false`.
     pub agents_on_proxy_port: bool,
+    /// The ports that accept only the agents on the node's own machine. The default is none, because
+    /// a driver chooses its listen addresses explicitly.
+    pub local_agent_ports: Vec<Port>,
     /// Whether the proxy port serves the tenants' part of the admin API. The default is `false`.
     pub tenant_api: bool,
     /// Whether clients may use HTTP/2. The default is `true`.
@@ -246,6 +249,7 @@ impl NodeConfig {
             public_url: None,
             https_port: None,
             agents_on_proxy_port: false,
+            local_agent_ports: Vec::new(),
             tenant_api: false,
             http2: true,
             ignore_endpoint_header: false,

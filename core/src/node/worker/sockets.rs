@@ -14,7 +14,7 @@ use crate::interface::host::{self, Action, ConnectionInfo, Event, Fault, Port};
 use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::admin::AdminConnection;
-use crate::node::connections::admit::Admission;
+use crate::node::connections::admit::{Admission, is_own_machine};
 use crate::node::connections::check::Decision;
 use crate::node::connections::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use crate::node::connections::connection::Role;
@@ -43,7 +43,8 @@ impl Worker {
         };
         self.accepted_count += 1;
         self.reporter.count(Count::Accepted(port));
-        let admission = Admission::new(full, &self.io.config, &self.io.snapshot);
+        let mut admission = Admission::new(full, &self.io.config, &self.io.snapshot);
+        admission.is_peer_local = is_own_machine(peer.ip(), info.local);
         let kind = self.new_connection(conn, port, peer, &info, admission);
         self.conns.insert(conn, kind);
         self.conns.update_role_counts(conn);

@@ -69,6 +69,12 @@ impl Refusal {
         !is_foreign && (known || !code.is_empty() && has(b"\"request_id\""))
     }
 
+    /// Returns `true` if the node accepts only the agents on its own machine.
+    pub(crate) fn is_for_remote_agent(&self) -> bool {
+        let message = crate::protocols::protection::REMOTE_AGENT_MESSAGE;
+        memchr::memmem::find(&self.body, message.as_bytes()).is_some()
+    }
+
     /// Returns the error to report if a gateway or captive portal denied access. Its status alone
     /// would suggest that a node rejected the token.
     pub(crate) fn gateway_fault(&self) -> Option<Fault> {

@@ -1,5 +1,6 @@
 //! Explains why a server refuses the agent's token.
 
+use pico_core::internal::agent::REMOTE_AGENT_MESSAGE;
 use pico_core::internal::management::is_credential;
 use pico_io::auth::token;
 use pico_io::config::{Agent, TokenOrigin};
@@ -44,12 +45,11 @@ impl PresentedToken {
     fn diagnose(&self, status: u16, endpoint: &str) -> String {
         let Some(token) = self.origin.latest() else {
             // A server that requires a token returns 401 to an agent that has none.
-            let hint = if status == 401 {
-                ": this port requires a token; run pico login, or set connect.token-file"
-            } else {
-                ""
-            };
-            return hint.into();
+            if status == 401 {
+                return ": this port requires a token; run pico login, or set connect.token-file"
+                    .into();
+            }
+            return format!(": {REMOTE_AGENT_MESSAGE}");
         };
         let now = Clock::unix_now();
         let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {

@@ -35,7 +35,7 @@ impl Cluster {
         layers.add_locations(&mut errors);
         errors.finish()?;
         layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
-        for what in cluster.describe_open_agent_ports().unwrap_or_default() {
+        if let Some(what) = cluster.describe_open_upstream_port() {
             Warning::Setting(what).print();
         }
         Ok((cluster, KEYS.effective_settings(&layers)))
@@ -46,18 +46,19 @@ impl Cluster {
         self.server_config.as_deref().unwrap_or(Path::new("/dev/null"))
     }
 
-    /// Describes each port of the load balancer that is open to any agent. The nodes listen on
+    /// Describes the load balancer's upstream port if it is open to any agent. The nodes listen on
     /// loopback, so they do not warn. Returns `None` if their configuration is invalid.
-    fn describe_open_agent_ports(&self) -> Option<Vec<String>> {
+    fn describe_open_upstream_port(&self) -> Option<String> {
         // Like the nodes, override the proxy port's address, which open agents could make invalid.
         let file = self.node_config_file().to_str()?;
         let arguments = ["server", "--config", file, "--proxy.bind-addr", "127.0.0.1:0"];
         let matches =
             Command::new("server").args(SERVER_KEYS.arguments()).try_get_matches_from(arguments);
         let (mut node, _) = Server::load(SERVER_KEYS.sources(&matches.ok()?), false).ok()?;
-        node.proxy = self.proxy;
+        // The nodes get an explicit address, so they accept every agent that the balancer relays.
+        node.node.local_agent_ports.clear();
         node.upstream = self.upstream;
-        Some(node.describe_open_agent_ports().collect())
+        node.describe_open_upstream_port()
     }
 }
 

@@ -157,6 +157,7 @@ impl Server {
             errors.add(guard.message.clone());
         }
         errors.finish()?;
+        server.restrict_agents(layers.is_given("upstream.bind-addr"));
         server.value_warnings = layers.warnings();
         if layers.is_given(SECURITY_LEVEL_KEY) && !server.node.has_level_three_rules {
             server.value_warnings.push(LOWER_LEVEL_MESSAGE.into());
@@ -424,6 +425,22 @@ mod tests {
     fn empty_security_setting_is_an_error() {
         let Refusal(why) = load("/empty.yaml", "upstream:\n  auth:\n    keys-file:\n").unwrap_err();
         assert!(why.contains("upstream.auth.keys-file"), "{why}");
+    }
+
+    #[test]
+    fn only_an_explicit_address_admits_remote_agents_without_authentication() {
+        for (index, (text, expected)) in [
+            ("workers: 1", &[Port::Upstream][..]),
+            ("upstream:\n  bind-addr: :8002\n", &[]),
+            ("proxy: {agents: true, bind-addr: '127.0.0.1:0'}", &[Port::Upstream, Port::Proxy]),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let (server, _) = load(&format!("/remote-{index}.yaml"), text).unwrap();
+            assert_eq!(server.node.local_agent_ports, expected, "{text}");
+            assert_eq!(server.describe_open_upstream_port().is_some(), expected.is_empty());
+        }
     }
 
     #[test]

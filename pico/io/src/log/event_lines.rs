@@ -108,7 +108,14 @@ pub(super) fn request_denied(event: &LogEvent) {
 /// Logs a refused peer under the log target that corresponds to the port.
 pub(super) fn peer_refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
     let code = reason.codes().code;
-    let reason = describe_refusal(port, reason);
+    // A refusal that concerns a token is an `AgentRefused` event instead.
+    let reason = if port == Port::Upstream && reason == Reason::Forbidden {
+        "the peer is a browser, or is an agent on another machine, which requires \
+         upstream.auth.keys-file, upstream.tls.client-ca or an explicit upstream.bind-addr"
+            .into()
+    } else {
+        describe_refusal(port, reason)
+    };
     for_port!(warn, port, %peer, code, reason, suppressed, "refused");
 }
 

@@ -6,6 +6,7 @@ use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::agent::describe_unix_socket_fault;
 use pico_core::internal::agent::{DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE};
+use pico_core::internal::agent::{REMOTE_AGENT, REMOTE_AGENT_MESSAGE};
 use pico_core::internal::tcp;
 use pico_core::log_event::{DisconnectReason, ProxyError, TlsError};
 use std::sync::OnceLock;
@@ -131,6 +132,7 @@ pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
         () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
         () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
         () if code == tcp::UNSUPPORTED_ERROR_CODE => format!(": {TCP_UNSUPPORTED_MESSAGE}"),
+        () if code == REMOTE_AGENT => format!(": {REMOTE_AGENT_MESSAGE}"),
         () if code == DISPLACED => format!(": {DISPLACED_MESSAGE}"),
         () if code == NAME_IN_USE => format!(": {NAME_IN_USE_MESSAGE}"),
         () if code == LOGIN_UNSUPPORTED => format!(": {LOGIN_UNSUPPORTED_MESSAGE}"),

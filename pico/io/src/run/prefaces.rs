@@ -33,11 +33,15 @@ pub fn install(
             transports = transports.with_preface(port, header(name), connections);
         }
     }
+    let is_trial = config.trial == Trial::IfUnconfigured && config.is_trial();
     if proxy_protocol.from_local_balancer && !proxy_protocol.proxy {
         transports =
             transports.with_preface(Port::Proxy, Arc::new(RemoteClientHeader), connections);
-    } else if config.trial == Trial::IfUnconfigured && config.is_trial() {
+    } else if is_trial {
         transports = transports.with_preface(Port::Proxy, Arc::new(LocalAddress), connections);
+    }
+    if config.local_agent_ports.contains(&Port::Upstream) && !proxy_protocol.upstream {
+        transports = transports.with_preface(Port::Upstream, Arc::new(LocalAddress), connections);
     }
     // Some load balancers also send the header in their checks of `/ready`.
     if proxy_protocol.proxy || proxy_protocol.upstream || fixed_ports.iter().any(|port| port.1) {

@@ -107,11 +107,7 @@ impl Admission {
         peer: IpAddr,
         local: Option<SocketAddr>,
     ) -> bool {
-        let is_on_own_machine = || {
-            let peer = peer.to_canonical();
-            peer.is_loopback() || local.is_some_and(|local| local.ip().to_canonical() == peer)
-        };
-        self.config.is_trial() && is_on_own_machine() && !has_forwarded_address(head)
+        self.config.is_trial() && is_own_machine(peer, local) && !has_forwarded_address(head)
     }
 
     /// Checks that the connection is within the connection limit and its address's quota.
@@ -180,7 +176,13 @@ pub(in crate::node) fn check_path_and_method(
     Ok(())
 }
 
-fn has_forwarded_address(head: &RequestHead) -> bool {
+/// Returns whether a connection from `peer` to the address `local` comes from this machine.
+pub(in crate::node) fn is_own_machine(peer: IpAddr, local: Option<SocketAddr>) -> bool {
+    let peer = peer.to_canonical();
+    peer.is_loopback() || local.is_some_and(|local| local.ip().to_canonical() == peer)
+}
+
+pub(super) fn has_forwarded_address(head: &RequestHead) -> bool {
     let names = ["x-forwarded-for", "forwarded", "x-real-ip"];
     names.iter().any(|name| head.fields.get(name).is_some())
 }

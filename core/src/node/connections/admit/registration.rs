@@ -1,6 +1,7 @@
 //! Validates the request with which an agent registers an endpoint.
 
 use super::Admission;
+use super::endpoint::has_forwarded_address;
 use crate::access::auth::Token;
 use crate::basics::reason::Reason;
 use crate::cluster::history::AgentReport;
@@ -73,6 +74,13 @@ impl Admission {
     /// Returns the routing key of a registration that is refused because the node is draining.
     pub(in crate::node) fn returning_agent_key(&self, head: &RequestHead) -> Option<RouteKey> {
         self.draining.then(|| registered_endpoint(head))?.ok().map(|(key, _)| key)
+    }
+
+    /// Returns whether `port` refuses an agent because the agent is on another machine. A local
+    /// proxy must not make its clients look local, so a forwarded request never counts as local.
+    pub(in crate::node) fn refuses_remote_agent(&self, port: Port, head: &RequestHead) -> bool {
+        let is_local = self.is_peer_local && !has_forwarded_address(head);
+        !is_local && self.config.local_agent_ports.contains(&port)
     }
 
     /// Validates an agent's registration request. The token is checked separately.

@@ -283,7 +283,10 @@ const CLIENT_CERT: &[Key<Server>] = &[key("proxy.tls.forward-client-cert", "true
 /// Keys for the upstream port, to which agents connect.
 const UPSTREAM: &[Key<Server>] = &[
     key("upstream.bind-addr", "HOST:PORT", ":8002")
-        .help("Address to listen on for agents")
+        .help(
+            "Address to listen on for agents. Without authentication, agents on other machines \
+               are accepted only if this key is set",
+        )
         .set(|s, text| parse_listen_address(text).map(|found| s.upstream = found)),
     key("upstream.proxy-protocol", "true|false", "false")
         .help(

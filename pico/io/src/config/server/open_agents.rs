@@ -1,4 +1,4 @@
-//! Finds the ports on which anyone can register an endpoint (`spec/ways-in.md`).
+//! Decides where an agent can register without authentication (`spec/ways-in.md`).
 
 use super::Server;
 use super::bypasses::requires_certificate;
@@ -7,9 +7,19 @@ use pico_core::host::Port;
 use std::net::SocketAddr;
 
 impl Server {
-    /// Reports an error if every client can also register as an agent.
-    ///
-    /// An open upstream port is only a warning, because it can be on a private network.
+    /// Limits the ports without authentication to the agents on this machine. Only an explicit
+    /// `upstream.bind-addr` opens that port, which is meant for a private network.
+    pub(super) fn restrict_agents(&mut self, is_upstream_explicit: bool) {
+        if !self.authenticates_agents() && !is_upstream_explicit {
+            self.node.local_agent_ports.push(Port::Upstream);
+        }
+        if self.has_anonymous_agents_on_proxy_port() {
+            self.node.local_agent_ports.push(Port::Proxy);
+        }
+    }
+
+    /// Reports an error if the proxy port is meant for other machines, but accepts agents without
+    /// authentication.
     pub(super) fn check_open_agent_ports(&self, errors: &mut ConfigErrors) {
         // If the keys could not be loaded, do not also report that they are missing.
         if errors.mentions("upstream.auth.") {
@@ -20,14 +30,12 @@ impl Server {
         }
     }
 
-    /// Describes each port that other machines can reach, and on which an agent needs neither a
-    /// token nor a client certificate.
-    pub(in crate::config) fn describe_open_agent_ports(&self) -> impl Iterator<Item = String> {
-        [self.describe_open_upstream_port(), self.describe_open_proxy_port()].into_iter().flatten()
-    }
-
-    fn describe_open_upstream_port(&self) -> Option<String> {
-        let is_open = !self.authenticates_agents() && !is_loopback(self.upstream);
+    /// Describes the upstream port if agents on other machines need neither a token nor a client
+    /// certificate.
+    pub(in crate::config) fn describe_open_upstream_port(&self) -> Option<String> {
+        let is_open = !self.authenticates_agents()
+            && !self.node.local_agent_ports.contains(&Port::Upstream)
+            && !is_loopback(self.upstream);
         let remedy = "set upstream.bind-addr to a loopback address";
         is_open.then(|| describe("upstream", self.upstream, remedy))
     }
@@ -36,11 +44,15 @@ impl Server {
         let is_behind_proxy = !self.node.trusted_proxies.is_empty()
             || self.trusted_proxies_file.is_some()
             || !self.node.layer4_proxies.is_empty();
-        let is_open = self.node.agents_on_proxy_port
-            && !self.authenticates_agents()
-            && !requires_certificate(&self.tls.proxy)
+        let is_open = self.has_anonymous_agents_on_proxy_port()
             && (is_behind_proxy || !is_loopback(self.proxy));
         is_open.then(|| describe("proxy", self.proxy, "set proxy.agents to false"))
+    }
+
+    fn has_anonymous_agents_on_proxy_port(&self) -> bool {
+        self.node.agents_on_proxy_port
+            && !self.authenticates_agents()
+            && !requires_certificate(&self.tls.proxy)
     }
 
     fn authenticates_agents(&self) -> bool {

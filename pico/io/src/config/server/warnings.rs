@@ -16,7 +16,7 @@ impl Server {
         all.extend(host_names.into_iter().map(Warning::Setting));
         let ports = self.auth_ports.iter().filter(|_| self.node.public_url.is_some());
         all.extend(ports.flat_map(|port| port.subdomain_warnings()).map(Warning::Setting));
-        all.extend(self.describe_open_agent_ports().map(Warning::Setting));
+        all.extend(self.describe_open_upstream_port().map(Warning::Setting));
         all.extend(self.plaintext_token_warnings().map(Warning::Setting));
         all.extend(self.fixed_port_warnings().map(Warning::Setting));
         all.extend(self.public_port_warnings().into_iter().map(Warning::Setting));

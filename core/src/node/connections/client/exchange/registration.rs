@@ -12,6 +12,7 @@ use crate::node::connections::client::Client;
 use crate::node::connections::connection::Action;
 use crate::node::model::access::Access;
 use crate::protocols::http1::server::Request;
+use crate::protocols::protection::REMOTE_AGENT_MESSAGE;
 use crate::proxy::call::Record;
 
 /// A valid registration whose token has not been checked yet.
@@ -37,6 +38,10 @@ impl Exchange {
         client.actions.extend(admission.returning_agent_key(head).map(Action::AgentReturned));
         let record = client.new_request_record(head);
         let own = match admission.validate_registration(request, Port::Proxy, client.peer.ip()) {
+            Ok(_) if admission.refuses_remote_agent(Port::Proxy, head) => {
+                self.open_refused_call(client, end, record);
+                LocalRequest::Refuse(Refusal::WithMessage(Reason::Forbidden, REMOTE_AGENT_MESSAGE))
+            }
             Ok(admitted) => {
                 let token = admission.extract_token(Port::Upstream, &head.fields, None);
                 LocalRequest::Register(Box::new(Registration { admitted, token, record, end }))

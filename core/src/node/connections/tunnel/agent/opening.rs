@@ -23,6 +23,7 @@ use crate::node::connections::tunnel::silence::SilenceDetector;
 use crate::node::model::access::Lease;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
+use crate::protocols::protection::REMOTE_AGENT_MESSAGE;
 use crate::protocols::{rpc, tcp};
 use crate::proxy::local_response;
 use crate::routing::Protocol;
@@ -45,6 +46,13 @@ impl AgentConnection {
     }
 
     fn on_request(&mut self, now: Instant, request: &http1::Request) {
+        if self.admission.refuses_remote_agent(Port::Upstream, &request.head) {
+            let reason = Reason::Forbidden;
+            let reply = local_response::error_with_message(reason, &REMOTE_AGENT_MESSAGE, "");
+            let event =
+                LogEvent::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
+            return self.refuse_with(now, reply, event);
+        }
         self.actions
             .extend(self.admission.returning_agent_key(&request.head).map(Action::AgentReturned));
         let token = self.admission.extract_token(Port::Upstream, &request.head.fields, None);

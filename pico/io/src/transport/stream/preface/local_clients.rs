@@ -1,4 +1,4 @@
-//! Prefaces that let a trial server recognize the clients on its own machine.
+//! Prefaces that let a node recognize the clients and agents on its own machine.
 
 use super::{ConnectionMetadata, Preface, Verdict};
 use pico_core::internal::proxy_protocol::{HEADER_MAX, ParseResult, parse};
