@@ -149,7 +149,7 @@ class Ports(unittest.TestCase):
         ]
         for installer, upgrader in [("helm3", "helm3"), ("helm3", "helm"), ("helm", "helm")]:
             release = Release(f"ports-{installer}-{upgrader}", installer)
-            balancer = "--set=server.service.type=LoadBalancer"
+            balancer = "--set=server.service.type=LoadBalancer,server.secrets.tokens=keys"
             release.deploy(balancer, chart=OLD_CHART)
             address = release.service()["clusterIP"]
             release.helm = upgrader

@@ -225,6 +225,27 @@ class Values(unittest.TestCase):
             self.assertEqual(metadata["annotations"]["prometheus.io/scrape"], "false")
             self.assertEqual(spec["template"]["spec"]["affinity"], affinity)
 
+    def test_the_port_for_agents_is_published_only_with_authentication(self) -> None:
+        self.assertEqual(configuration(render({}), "server")["upstream.bind-addr"], ":8002")
+        agents = {"proxy": {"agents": True}}
+        published: list[Object] = [
+            {"service": {"type": "LoadBalancer"}},
+            {"service": {"type": "NodePort"}},
+            {"ingress": {"enabled": True, "hosts": ["example.com"]}, "config": agents},
+            {"httpRoute": {"enabled": True, "parentRefs": [{"name": "a"}]}, "config": agents},
+        ]
+        rule = {"issuer": "https://id.example.com", "audience": "pico", "endpoints": ["*"]}
+        certificates = "--set=server.config.upstream.tls.client-ca=/ca.pem"
+        optional = "--set=server.config.upstream.tls.client-auth=optional"
+        for server in published:
+            with self.subTest(server=server):
+                for flags in ([], [certificates, optional]):
+                    with self.assertRaisesRegex(CommandError, "server.secrets.tokens"):
+                        render({"server": server}, *flags)
+                render({"server": {**server, "secrets": {"tokens": "tokens"}}})
+                render({"server": {**server, "tokenRules": {"upstream": [rule]}}})
+                render({"server": server}, certificates)
+
     def test_the_http_route_leads_to_the_port_for_clients(self) -> None:
         route = {
             "enabled": True,

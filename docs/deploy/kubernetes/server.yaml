@@ -32,6 +32,8 @@ data:
       name: pico
     gossip:
       bind-addr: :8004
+    upstream:
+      bind-addr: :8002
 ---
 # The headless Service for node discovery. A node becomes ready only after it has tried to join the
 # cluster. Without publishNotReadyAddresses, nodes that start together would not find each other.
@@ -93,7 +95,7 @@ spec:
         app.kubernetes.io/instance: pico
         app.kubernetes.io/name: pico-server
       annotations:
-        checksum/config: 4ab70bae1f342df2fa0672fe8f9f61c89bc82406ced5e6bcdb4ac89029db3ad1
+        checksum/config: aba947126d43b5357574d18e381b709be4476a2908c25bc0094d8e63fffd42d7
         prometheus.io/port: "8003"
         prometheus.io/scrape: "true"
     spec:

@@ -53,6 +53,7 @@ server:
   # The Service that exposes the proxy and upstream ports. It lists each number in config.proxy.ports
   # twice, for TCP and UDP, so keep those within your load balancer's limit.
   service:
+    # LoadBalancer and NodePort require secrets.tokens or tokenRules.upstream.
     type: ClusterIP
     annotations: {}
     # The default is Local for a LoadBalancer, and Cluster for a NodePort. Cluster replaces the

@@ -7,6 +7,10 @@
 {{- define "pico.serverConfig" -}}
 {{- $server := .Values.server }}
 {{- $given := $server.config | default dict }}
+{{- /* An empty section would replace the chart's address and tokens for agents. */}}
+{{- if not $given.upstream }}
+{{- $given = omit $given "upstream" }}
+{{- end }}
 {{- $config := dict
   "admin" (dict "bind-addr" ":8003")
   "gossip" (dict "bind-addr" ":8004")
@@ -53,6 +57,9 @@
 {{- if (($given.acme).dns).command }}
 {{- $_ := unset $config.acme "dns" }}
 {{- end }}
+{{- else }}
+{{- /* Without this key and without tokens, a node would refuse the agents in other pods. */}}
+{{- $config = merge $config (dict "upstream" (dict "bind-addr" ":8002")) }}
 {{- end }}
 {{- range $port, $rules := $server.tokenRules }}
 {{- if $rules }}
@@ -63,6 +70,35 @@
 {{- $config = merge $config (dict "proxy" (dict "endpoints-file" "/etc/pico/endpoints.yaml")) }}
 {{- end }}
 {{- toYaml (mergeOverwrite $config (deepCopy $given)) }}
+{{- end }}
+
+{{/* Fails if agents could register from outside the Kubernetes cluster without authentication. */}}
+{{- define "pico.checkAgentPorts" -}}
+{{- $server := .Values.server }}
+{{- $config := include "pico.serverConfig" . | fromYaml }}
+{{- $upstream := $config.upstream | default dict }}
+{{- $proxy := $config.proxy | default dict }}
+{{- $auth := $upstream.auth | default dict }}
+{{- if not (or (get $auth "keys-file") (get $auth "rules-file") (include "pico.requiresCertificate" $upstream)) }}
+{{- $remedy := "or anyone could register endpoints; set server.secrets.tokens or server.tokenRules.upstream" }}
+{{- $type := toString $server.service.type }}
+{{- $isPublic := has $type (list "LoadBalancer" "NodePort") }}
+{{- $isLoopback := get $upstream "bind-addr" | toString | regexMatch "^(127\\.|localhost:|\\[::1\\])" }}
+{{- if and $isPublic (not $isLoopback) }}
+{{- fail (printf "a Service of type %s requires authentication for agents, %s" $type $remedy) }}
+{{- end }}
+{{- $hasRoute := or ($server.ingress | default dict).enabled ($server.httpRoute | default dict).enabled }}
+{{- $hasAgents := eq (toString $proxy.agents | lower) "true" }}
+{{- if and (or $isPublic $hasRoute) $hasAgents (not (include "pico.requiresCertificate" $proxy)) }}
+{{- fail (printf "proxy.agents on a published port requires authentication for agents, %s" $remedy) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Nonempty if a port, given as its section of the configuration, requires client certificates. */}}
+{{- define "pico.requiresCertificate" -}}
+{{- $tls := .tls | default dict }}
+{{- if and (get $tls "client-ca") (ne (get $tls "client-auth" | toString | lower) "optional") }}true{{ end }}
 {{- end }}
 
 {{/*

@@ -1,4 +1,5 @@
 {{- if .Values.server.replicas }}
+{{- include "pico.checkAgentPorts" . }}
 {{- $service := .Values.server.service }}
 {{- $it := merge (dict "part" "server") . }}
 {{- with include "pico.unpatchablePorts" . }}
