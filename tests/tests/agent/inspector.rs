@@ -20,6 +20,54 @@ fn body(header: (&str, &str), bytes: &[u8]) -> Value {
     with_request("/", &[header], bytes).get("/1")["request"]["body"].take()
 }
 
+/// Returns the status and the error code of a request without a body.
+fn send(inspector: &mut Inspector, start: &str, header: &str) -> (u16, Value) {
+    let head = format!("{start} HTTP/1.1\r\nHost: localhost\r\n{header}\r\n");
+    let conn = inspector.connect(head.as_bytes());
+    let (status, mut body) = inspector.response(conn).unwrap();
+    (status, body["code"].take())
+}
+
+/// The method and path of each kind of request that reads or changes the captured requests.
+const ACTIONS: [(&str, &str); 5] = [
+    ("GET", "/api/requests"),
+    ("GET", "/api/requests/1?reveal=true"),
+    ("POST", "/api/requests/1/replay"),
+    ("DELETE", "/api/requests/1"),
+    ("DELETE", "/api/requests"),
+];
+
+#[test]
+fn another_account_is_refused_without_the_whole_key() {
+    let mut inspector = Inspector::with_strangers();
+    inspector.deliver(captured(1, b"/", &[], b""));
+    inspector.sent.clear();
+    let key = format!("/{}", Inspector::KEY);
+    for prefix in ["", "/", &key[..32], &format!("{}0", &key[..32]), "/app.js/.."] {
+        for (method, path) in ACTIONS.into_iter().chain([("GET", "/")]) {
+            let refusal = send(&mut inspector, &format!("{method} {prefix}{path}"), "");
+            assert_eq!(refusal, (403, json!("key_required")), "{prefix}{path}");
+        }
+    }
+    assert!(inspector.sent.is_empty());
+    for path in ["", "/", "/api/requests/1"] {
+        assert_eq!(send(&mut inspector, &format!("GET {key}{path}"), "").0, 200, "{path}");
+    }
+}
+
+#[test]
+fn request_for_another_run_of_the_agent_is_refused() {
+    let mut inspector = with_request("/", &[], b"");
+    inspector.sent.clear();
+    for (method, path) in ACTIONS {
+        let refusal = send(&mut inspector, &format!("{method} {path}"), "X-Pico-Started-Ms: 1\r\n");
+        assert_eq!(refusal, (409, json!("restarted")), "{method} {path}");
+    }
+    assert!(inspector.sent.is_empty());
+    let current = format!("X-Pico-Started-Ms: {}\r\n", inspector.get("")["started_ms"]);
+    assert_eq!(send(&mut inspector, "GET /api/requests/1", &current).0, 200);
+}
+
 fn ids(list: &Value) -> Vec<u64> {
     list["requests"].as_array().unwrap().iter().map(|it| it["id"].as_u64().unwrap()).collect()
 }

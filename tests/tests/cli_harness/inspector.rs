@@ -10,6 +10,7 @@ use pico_core::{Instant, Machine as _};
 use pico_sim::e2e::Head;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// An inspector and the clients of its API.
@@ -28,11 +29,36 @@ impl Inspector {
     /// The port on which the inspector pretends to listen.
     pub const PORT: u16 = 4040;
 
-    /// Creates an inspector with limits for each body and for all stored requests.
+    /// The key in the inspector's URL.
+    pub const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+    /// Creates an inspector with limits for each body and for all stored requests. Its clients
+    /// belong to the agent's account.
     pub fn new(body_bytes: usize, store_bytes: usize) -> Self {
-        let (port, unix_ms, is_exposed) = (Self::PORT, || 1_000_000, |_| false);
+        Self::with(body_bytes, store_bytes, |_, _| true)
+    }
+
+    /// Creates an inspector whose clients belong to another account.
+    pub fn with_strangers() -> Self {
+        Self::with(1 << 10, 1 << 20, |_, _| false)
+    }
+
+    fn with(
+        body_bytes: usize,
+        store_bytes: usize,
+        is_own_connection: fn(SocketAddr, u16) -> bool,
+    ) -> Self {
+        let options = Options {
+            port: Self::PORT,
+            key: Self::KEY.into(),
+            is_own_connection,
+            body_bytes,
+            store_bytes,
+            unix_ms: || 1_000_000,
+            is_exposed: |_| false,
+        };
         Self {
-            server: Server::new(Options { port, body_bytes, store_bytes, unix_ms, is_exposed }),
+            server: Server::new(options),
             ids: ConnIds::new(Side::Accepted),
             now: Instant::ZERO,
             sent: Vec::new(),

@@ -83,10 +83,11 @@ fn only_open_ended_responses_are_not_failures_when_the_client_leaves(on: &'stati
         let event: Value = serde_json::from_str(line).ok()?;
         (event["event"] == "inspector").then(|| event["url"].as_str().unwrap().to_owned())
     });
-    let inspector = url.trim_start_matches("http://").trim_end_matches('/').parse().unwrap();
+    let (address, key) = url.trim_start_matches("http://").split_once('/').unwrap();
+    let inspector = address.parse().unwrap();
+    let target = format!("/{key}/api/requests?status=error");
     let failed = until_some("the captured requests", || {
-        let list: Value =
-            serde_json::from_str(&get(inspector, "/api/requests?status=error")).ok()?;
+        let list: Value = serde_json::from_str(&get(inspector, &target)).ok()?;
         let paths = list["requests"].as_array()?.iter().map(|request| request["target"].clone());
         Some(paths.collect::<Vec<_>>()).filter(|paths| paths.contains(&"/crash".into()))
     });

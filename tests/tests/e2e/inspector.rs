@@ -8,7 +8,10 @@ use pico_sim::e2e::{
     reserved_address, skip_without, until, until_some,
 };
 use serde_json::{Value, json};
+use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 pico_sim::once!(
@@ -16,12 +19,19 @@ pico_sim::once!(
     the_inspector_cannot_be_reached_through_any_agent,
     exported_curl_command_reproduces_a_hostile_request_exactly,
     the_page_shows_hostile_requests_as_text_and_replays_them,
+    another_account_needs_the_key,
+    the_key_stays_out_of_output_that_others_can_read,
+    the_page_acts_on_no_request_of_a_restarted_agent,
 );
 
 const INSPECT: [&str; 5] = ["--inspect", "--inspector.port", "0", "--log.level", "info"];
 
 fn address(agent: &mut Process) -> SocketAddr {
     agent.wait_for("the inspector", |line| listening(line, "inspector"))
+}
+
+fn url(agent: &mut Process) -> String {
+    agent.wait_for("the URL", |line| Some(line.split_once("Inspector  ")?.1.to_owned()))
 }
 
 fn api(inspector: SocketAddr, method: &str, rest: &str) -> (u16, Value) {
@@ -64,9 +74,7 @@ fn requests_of_all_workers_are_shown_and_replayed(on: &'static Runtime) {
     let mut agent = on.run(&["agent", "start", "--config", &folder.write("agent.yaml", &config)]);
     let inspector = address(&mut agent);
     assert!(inspector.ip().is_loopback());
-    agent.wait_for("the URL", |line| {
-        line.ends_with(&format!("Inspector  http://{inspector}")).then_some(())
-    });
+    assert!(url(&mut agent).starts_with(&format!("http://{inspector}/")));
     for name in ["one", "two"] {
         until("the endpoint", || server.client().call("GET", "/", name, "").status == 200);
         let id = finished(inspector, &format!("endpoint={name}"))["id"].take();
@@ -101,6 +109,104 @@ fn the_inspector_cannot_be_reached_through_any_agent(on: &'static Runtime) {
         raw.kill();
         until("the inspector to serve again", || api(inspector, "GET", "").0 == 200);
     }
+}
+
+fn another_account_needs_the_key(on: &'static Runtime) {
+    let curl = |account: Option<u32>, url: &str| {
+        let mut command = Command::new("curl");
+        command.args(["-q", "--silent", "--noproxy", "*", "--write-out", "%{http_code}", url]);
+        if let Some(account) = account {
+            command.uid(account).gid(account).current_dir("/");
+        }
+        let output = command.output().ok()?;
+        Some(String::from_utf8(output.stdout).unwrap().lines().last()?.to_owned())
+    };
+    let server = format!("--connect.url=http://{}", dead_address());
+    let mut agent = on.run(&[&["http", "1", &server], &INSPECT[..]].concat());
+    let inspector = address(&mut agent);
+    let with_key = format!("{}/api/requests", url(&mut agent));
+    let without_key = format!("http://{inspector}/api/requests");
+    assert_eq!(api(inspector, "GET", "").0, 200);
+    let Some(own) = curl(None, &with_key) else { return skip_without("curl") };
+    assert_eq!(own, "200");
+    let Some(other) = curl(Some(65_534), &without_key) else {
+        return skip_without("a second account");
+    };
+    assert_eq!(other, "403");
+    assert_eq!(curl(Some(65_534), &with_key).unwrap(), "200");
+}
+
+fn the_key_stays_out_of_output_that_others_can_read(on: &'static Runtime) {
+    let folder = Folder::new();
+    let server = format!("--connect.url=http://{}", dead_address());
+    // The agent makes a new file private if everybody could read it, but keeps a group's access.
+    for (mask, has_key) in [("022", true), ("027", false), ("077", true)] {
+        let script = format!(
+            "umask {mask}; exec \"$0\" http 1 {server} {} >{mask}.out 2>{mask}.log",
+            INSPECT.join(" ")
+        );
+        let _agent = Process::start("agent", on.shell(&script).current_dir(&folder.0));
+        let path_after = |file: &str, start: &str| {
+            until_some("the URL", || {
+                let text = fs::read_to_string(folder.0.join(format!("{mask}.{file}"))).ok()?;
+                let (url, _) = text.split_once(start)?.1.split_once(['\n', '"'])?;
+                Some(url.contains('/'))
+            })
+        };
+        assert_eq!(path_after("out", "Inspector  http://"), has_key, "{mask}");
+        let mode = fs::metadata(folder.0.join(format!("{mask}.out"))).unwrap().mode();
+        assert_eq!(mode & 0o044 == 0, has_key, "{mask}");
+        assert!(!path_after("log", "\"url\":\"http://"));
+    }
+}
+
+fn the_page_acts_on_no_request_of_a_restarted_agent(on: &'static Runtime) {
+    let Some(mut browser) = Browser::start() else { return };
+    let server = Server::start(on, &[]);
+    let service = Service::start("one");
+    let inspector = reserved_address();
+    let flags = ["--inspect", "--inspector.port", &inspector.port().to_string()].map(String::from);
+    let flags = flags.each_ref().map(String::as_str);
+    let start = |run: usize| {
+        let agent = Agent::with(on, server.upstream, "a", &service.target(), &flags);
+        let target = format!("/run-{run}");
+        until("the request", || server.client().call("POST", &target, "a", "").status != 502);
+        assert_eq!(finished(inspector, "")["id"], 1);
+        agent
+    };
+    let mut agent = start(0);
+    browser.open(&url(&mut agent.process));
+    browser.wait_for_text("h1", "/run-0");
+    // A frozen page does not poll, so only the action can discover the restart.
+    browser.click("#freeze");
+    let buttons = ["#replay", "#send", "#delete", "#clear", "#reveal", "#freeze"];
+    for (run, button) in buttons.into_iter().enumerate() {
+        browser.wait_for_text("#state", "Frozen");
+        if button == "#send" {
+            browser.click("#edit");
+        }
+        agent.process.kill();
+        agent = start(run + 1);
+        let requests = service.requests();
+        browser.click(button);
+        browser.wait_for_text("#restarted:not([hidden])", "restarted");
+        let target = format!("/run-{}", run + 1);
+        browser.wait_for_text("#list", &target);
+        assert_eq!(browser.eval("document.querySelector('#replay, #editor[open]')"), Value::Null);
+        assert_eq!(api(inspector, "GET", "").1["total"], 1, "{button}");
+        assert_eq!(service.requests(), requests, "{button}");
+        browser.click("#list a");
+        browser.wait_for_text("h1", &target);
+    }
+
+    // A live page notices the restart by itself.
+    browser.wait_for_text("#state", "Live");
+    agent.process.kill();
+    let _agent = start(9);
+    browser.wait_for_text("#restarted:not([hidden])", "restarted");
+    browser.wait_for_text("#list", "/run-9");
+    assert_eq!(browser.eval("document.querySelector('#replay')"), Value::Null);
+    assert_eq!(browser.problems(), [""; 0]);
 }
 
 fn exported_curl_command_reproduces_a_hostile_request_exactly(on: &'static Runtime) {

@@ -47,6 +47,10 @@ pub(super) fn run<P: Platform>(
     let set_token = PresentedToken::from_config(&agent).install_diagnosis();
     let listeners = agent.options.listeners.clone();
     let inspector = inspector::BoundInspector::new(&mut agent, &listeners)?;
+    if inspector.is_some() {
+        // The inspector's key is printed only to a private output.
+        pico_io::sys::private::restrict_stdout();
+    }
     report::start()?;
     let screen = Arc::new(Screen::open(show, &listeners, curl_target(&agent)));
     if let Some(profile) = &agent.login {
@@ -63,7 +67,7 @@ pub(super) fn run<P: Platform>(
     }
     drop(listeners);
     if let Some(inspector) = &inspector {
-        screen.show_inspector(&inspector.url());
+        screen.show_inspector(&inspector.url_for_stdout());
     }
     if let ProxyChoice::Via(proxy, from) = &agent.proxy {
         screen.show_proxy(&proxy.to_string(), from);

@@ -1,6 +1,7 @@
 //! The request inspector: a web page and a JSON API on loopback that show an agent's requests
 //! (`spec/inspector.md`).
 
+mod account;
 mod body;
 mod curl;
 mod decompress;
@@ -15,12 +16,13 @@ mod route;
 mod server;
 mod store;
 
+use data_encoding::HEXLOWER;
 use pico_core::agent::ListenerOptions;
 use pico_core::host::Port;
 use pico_core::internal::host::Recipient;
 use pico_io::config::{Agent, Refusal};
 use pico_io::driver::DriverConfig;
-use pico_io::driver::process::Threads;
+use pico_io::driver::process::{self, Threads};
 use pico_io::log;
 use pico_io::run::agent::Plan;
 use pico_io::run::agent_admin::RunningServer;
@@ -67,8 +69,12 @@ impl BoundInspector {
         };
         let address = listener.local_addr().map_err(|why| Refusal(why.to_string()))?;
         settings.bound_port = Some(address.port());
+        let random = process::random_bytes()
+            .map_err(|why| Refusal(format!("inspect: cannot generate a key: {why}")))?;
         let options = Options {
             port: address.port(),
+            key: HEXLOWER.encode(&random[..route::KEY_BYTES]),
+            is_own_connection: account::is_own_connection,
             body_bytes: settings.body_bytes,
             store_bytes: settings.store_bytes(),
             unix_ms: Clock::milliseconds_since_1970,
@@ -77,13 +83,22 @@ impl BoundInspector {
         Ok(Some(Self { listener, address, options }))
     }
 
-    pub(crate) fn url(&self) -> String {
+    /// Returns the URL to print. It has the key, unless other accounts could read the output.
+    pub(crate) fn url_for_stdout(&self) -> String {
+        if account::is_stdout_private() {
+            format!("{}/{}", self.origin(), self.options.key)
+        } else {
+            self.origin()
+        }
+    }
+
+    fn origin(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Starts serving the calls of the workers of `plan` on a thread of its own.
     pub(crate) fn run<P: Platform>(self, plan: &Plan) -> io::Result<RunningServer> {
-        log::inspector_listening(self.address, &self.url());
+        log::inspector_listening(self.address, &self.origin());
         let mailboxes = plan.mailboxes();
         let options = self.options;
         let ports = vec![(Port::Admin, self.listener)];

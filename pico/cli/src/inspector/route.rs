@@ -2,6 +2,8 @@
 
 use super::filter::Filter;
 use super::reply::Error;
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use http::StatusCode;
 use percent_encoding::percent_decode;
 use pico_core::head::RequestHead;
 use pico_core::internal::admin::Parameters;
@@ -26,11 +28,32 @@ pub(super) enum Route {
     Delete(Option<u64>),
 }
 
+/// What the inspector expects of a caller.
+pub(super) struct Expected<'a> {
+    pub(super) key: &'a str,
+    /// Returns whether the connection belongs to the agent's account, and so needs no key.
+    pub(super) is_owner: &'a dyn Fn() -> bool,
+    /// Identifies this run of the agent.
+    pub(super) started_ms: u64,
+}
+
 /// Returns the route of a request that comes directly from a local program or from the page.
-pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
+pub(super) fn route(head: &RequestHead, expected: &Expected<'_>) -> Result<Route, Error> {
     check_local_origin(head)?;
     let target = String::from_utf8_lossy(head.target());
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
+    let (key, path) = split_key(path);
+    // The page's scripts and styles are the same in every agent.
+    let is_asset = path != "/" && STATIC_FILES.iter().any(|(name, ..)| *name == path);
+    let has_key = verify_slices_are_equal(key.as_bytes(), expected.key.as_bytes()).is_ok();
+    if !(is_asset || has_key || (expected.is_owner)()) {
+        return Err(Error::new(StatusCode::FORBIDDEN, "key_required", KEY_MESSAGE));
+    }
+    // IDs start again with every run, so an ID from an earlier run names another request.
+    let started_ms = expected.started_ms.to_string();
+    if head.fields.all(STARTED_HEADER).any(|value| value != started_ms.as_bytes()) {
+        return Err(Error::new(StatusCode::CONFLICT, "restarted", "the agent has restarted"));
+    }
     let method = head.method.as_str();
     let Some(rest) = path.strip_prefix("/api/requests") else {
         let file = STATIC_FILES.iter().find(|(name, ..)| *name == path).ok_or_else(unknown_path)?;
@@ -63,6 +86,17 @@ pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
         (_, [""] | ["", _]) => Err(Error::method_not_allowed("GET, HEAD, DELETE")),
         (_, ["", _, "replay"]) => Err(Error::method_not_allowed("POST")),
         _ => Err(unknown_path()),
+    }
+}
+
+/// Splits a path into its key, which is empty if the path has none, and the rest.
+fn split_key(path: &str) -> (&str, &str) {
+    let parts = path.strip_prefix('/').and_then(|rest| rest.split_at_checked(2 * KEY_BYTES));
+    match parts {
+        Some((key, rest)) if key.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            (key, if rest.is_empty() { "/" } else { rest })
+        }
+        Some(_) | None => ("", path),
     }
 }
 
@@ -122,6 +156,13 @@ fn unknown_path() -> Error {
 /// A node adds `X-Forwarded-For` to every request, and no client or agent setting removes it.
 const FORWARDING_HEADERS: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "forwarded", "via"];
 
+/// The number of random bytes in the key. The URL has them in hexadecimal.
+pub(super) const KEY_BYTES: usize = 16;
+/// The header in which the page names the run of the agent that it shows.
+const STARTED_HEADER: &str = "x-pico-started-ms";
+
+const KEY_MESSAGE: &str =
+    "the inspector's key is missing or outdated; open the whole URL that the agent has printed";
 const CROSS_SITE_MESSAGE: &str = "the inspector does not accept requests from other sites";
 
 /// The path, content type and parts of each file of the page.

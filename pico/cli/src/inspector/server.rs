@@ -2,7 +2,7 @@
 
 use super::filter::Filter;
 use super::reply::{Error, Reply};
-use super::route::{Route, route};
+use super::route::{Expected, Route, route};
 use super::store::{Entry, Store};
 use super::{edit, json};
 use http::{Method, StatusCode};
@@ -15,6 +15,7 @@ use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::agent::accept_http;
 use pico_core::internal::capture::{Batch, ReplayIds};
 use std::mem;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The state machine of the request inspector. It finishes on [`Message::Drain`].
@@ -28,10 +29,14 @@ pub struct Server {
 }
 
 /// The configuration of a [`Server`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// The port on which the inspector listens.
     pub port: u16,
+    /// The secret first segment of the inspector's URL.
+    pub key: String,
+    /// Returns whether the connection from an address to a port belongs to the agent's account.
+    pub is_own_connection: fn(SocketAddr, u16) -> bool,
     /// The maximum number of bytes that the workers capture of each body.
     pub body_bytes: usize,
     /// The maximum memory of the stored requests, in bytes.
@@ -47,6 +52,7 @@ pub struct Options {
 pub struct Client {
     /// The time of the accept or of the last request.
     last_active: Instant,
+    peer: SocketAddr,
     is_head_request: bool,
     state: State,
 }
@@ -69,9 +75,9 @@ impl Server {
     pub fn new(options: Options) -> Self {
         Self {
             io: Io::default(),
-            options,
             store: Store::new(options.store_bytes, options.body_bytes),
             started_ms: (options.unix_ms)(),
+            options,
         }
     }
 
@@ -95,16 +101,27 @@ impl Server {
 
     fn on_request(&mut self, conn: ConnId, head: &RequestHead, has_body: bool) {
         let now = self.io.clock.now();
-        if let Some(client) = self.io.conns.get_mut(conn) {
-            client.last_active = now;
-            client.is_head_request = head.method == Method::HEAD;
-        }
+        let Some(client) = self.io.conns.get_mut(conn) else { return };
+        client.last_active = now;
+        client.is_head_request = head.method == Method::HEAD;
+        let peer = client.peer;
         let is_exposed = (self.options.is_exposed)(self.options.port);
         if is_exposed {
             // The connection may come from a tunnel, so it must not outlast the port's mark.
             self.io.say(conn, http1::Input::Drain);
         }
-        match if is_exposed { Err(Error::forbidden(EXPOSED_MESSAGE)) } else { route(head) } {
+        let routed = if is_exposed {
+            Err(Error::forbidden(EXPOSED_MESSAGE))
+        } else {
+            let is_owner = || (self.options.is_own_connection)(peer, self.options.port);
+            let expected = Expected {
+                key: &self.options.key,
+                is_owner: &is_owner,
+                started_ms: self.started_ms,
+            };
+            route(head, &expected)
+        };
+        match routed {
             Err(error) => self.respond(conn, error.into()),
             Ok(route) if has_body => {
                 if head.fields.has_token("expect", "100-continue") {
@@ -254,8 +271,9 @@ impl App for Server {
     }
 
     fn react(&mut self, input: Input<Message>) {
-        if let Input::Accepted { conn, .. } = input {
+        if let Input::Accepted { conn, peer, .. } = input {
             let client = Client {
+                peer,
                 last_active: self.io.clock.now(),
                 is_head_request: false,
                 state: State::Idle,

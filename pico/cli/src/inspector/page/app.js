@@ -6,11 +6,13 @@ import { detailView, el, indentJson, rowView } from "/view.js";
 const $ = (selector) => document.querySelector(selector);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const PAGE = 200;
+// The page's path is the key, if its URL has one.
+const API = `${location.pathname.replace(/\/$/, "")}/api/requests`;
 
 const state = {
   limit: PAGE,
   frozen: false,
-  // The start time of the agent. Request IDs start again with every run.
+  // The start time of the agent whose requests the page shows. IDs start again with every run.
   started: null,
   endpoints: new Set(),
   // The list's rows by request ID, each with the version that it shows.
@@ -23,9 +25,16 @@ const state = {
   wake: new AbortController(),
 };
 
+// Every call names the run that the page shows, so a restarted agent refuses it.
 async function api(path, options) {
-  const response = await fetch(`/api/requests${path}`, options);
+  const { started } = state;
+  const headers = started === null ? {} : { "x-pico-started-ms": started };
+  const response = await fetch(API + path, { ...options, headers });
   const value = response.status === 204 ? null : await response.json();
+  // A new run also has a new key.
+  const isOtherRun = ["restarted", "key_required"].includes(value?.code);
+  if (isOtherRun && started !== null && started === state.started) forgetRun();
+  if (started !== state.started) throw Object.assign(new Error("The agent has restarted."), { code: "restarted" });
   if (!response.ok) throw Object.assign(new Error(sentence(value.error)), { code: value.code });
   return value;
 }
@@ -38,7 +47,10 @@ async function follow() {
       const filters = [...new FormData($("#filters"))].filter(([, value]) => value);
       const query = new URLSearchParams([...filters, ["limit", state.limit]]);
       const list = await api(`?${query}`, { signal });
-      if (list.started_ms !== (state.started ??= list.started_ms)) restarted(list.started_ms);
+      if (state.started === null) {
+        state.started = list.started_ms;
+        navigate();
+      }
       showList(list, filters.length > 0);
       setStatus(...(state.frozen ? ["Frozen", "warn"] : ["Live", "good"]));
       await refreshSelected(list);
@@ -59,10 +71,20 @@ async function follow() {
 
 const reload = () => state.wake.abort();
 
-function restarted(started) {
-  state.started = started;
+// Removes everything that belongs to the previous run of the agent.
+function forgetRun() {
+  state.started = null;
   state.rows.clear();
-  location.hash = "";
+  $("#list").replaceChildren();
+  $("#editor").close();
+  $("#restarted").hidden = false;
+  deselect();
+  reload();
+}
+
+function deselect() {
+  history.replaceState(null, "", location.pathname);
+  navigate();
 }
 
 function setStatus(text, tone) {
@@ -113,8 +135,10 @@ function markSelected() {
 }
 
 async function refreshSelected(list) {
-  // Fill the empty half of a wide screen with the newest request.
-  if (!location.hash && state.selected === null && list.requests.length > 0 && isWide()) {
+  // Fill the empty half of a wide screen with the newest request. After a restart, that request
+  // would appear under a click that was meant for the previous one.
+  const isEmpty = !location.hash && state.selected === null && $("#restarted").hidden;
+  if (isEmpty && list.requests.length > 0 && isWide()) {
     return select(list.requests[0].id);
   }
   if (state.selected === null) return;
@@ -168,7 +192,10 @@ function showSelected(keepScroll) {
 }
 
 function navigate() {
-  const id = /^#\d+$/.test(location.hash) ? Number(location.hash.slice(1)) : null;
+  // An ID means nothing until the page knows the run.
+  const hasId = state.started !== null && /^#\d+$/.test(location.hash);
+  const id = hasId ? Number(location.hash.slice(1)) : null;
+  if (hasId) $("#restarted").hidden = true;
   document.body.classList.toggle("selected", id !== null);
   select(id);
 }
@@ -189,8 +216,7 @@ async function replay(id, edits) {
 
 async function remove(path) {
   await api(path, { method: "DELETE" });
-  history.replaceState(null, "", "/");
-  navigate();
+  deselect();
   reload();
 }
 
@@ -242,7 +268,7 @@ const actions = {
     $("#freeze").ariaPressed = state.frozen;
     reload();
   },
-  clear: () => remove(""),
+  clear: () => state.started !== null && remove(""),
   delete: () => remove(`/${state.shown.id}`),
   replay: () => replay(state.shown.id),
   edit: () => edit(state.shown),

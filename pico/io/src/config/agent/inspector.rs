@@ -66,7 +66,7 @@ impl Default for InspectorSettings {
 
 pub(super) const KEYS: &[Key<Agent>] = &[
     key("inspect", "true|false?", "(true for pico http on a terminal, otherwise false)")
-        .help("Show requests and responses on a web page that only this machine can reach")
+        .help("Show requests and responses on a web page that only you can open")
         .set(|a, text| flag(text).map(|found| a.inspector.enabled = Some(found))),
     key("inspector.port", "PORT", "(4040, or the next free port)")
         .help("Port of the inspector on 127.0.0.1. With 0, the system chooses a port")
