@@ -3,7 +3,8 @@
 
 use super::screen::OutputMode;
 use super::watch::ConfigWatch;
-use super::{agent, endpoint_name, flag, option, public_port};
+use super::{agent, endpoint_name, flag, option, password, public_port};
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::agent::ListenerOptions;
 use pico_io::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
@@ -115,7 +116,11 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
         } else {
             "A port, HOST:PORT, an http(s):// URL, unix:PATH, or a folder such as ./public"
         });
-    let basic_auth = option(BASIC_AUTH_ARG, "USER:PASSWORD", "Require HTTP Basic authentication")
+    let basic_auth = option(BASIC_AUTH_ARG, "USER", "Require a password, and prompt for it")
+        .long_help(
+            "Require HTTP Basic authentication, and prompt for the password. The variable and the \
+             flag also take USER:PASSWORD",
+        )
         .action(ArgAction::Append)
         .env("PICO_BASIC_AUTH")
         .hide_env_values(true);
@@ -314,7 +319,12 @@ pub(super) fn load_settings(
     for credentials in
         matches.try_get_many::<String>(BASIC_AUTH_ARG).ok().flatten().unwrap_or_default()
     {
-        agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH_ARG}: {why}")))?;
+        // A program that sets the variable cannot answer a prompt.
+        let is_typed = matches.value_source(BASIC_AUTH_ARG) == Some(ValueSource::CommandLine);
+        let completed =
+            if is_typed { password::complete(credentials) } else { Ok(credentials.clone()) };
+        let added = completed.map_err(|why| why.to_string()).and_then(|user| agent.add_user(&user));
+        added.map_err(|why| Refusal(format!("--{BASIC_AUTH_ARG}: {why}")))?;
     }
     apply_access_flags(&mut agent, name, matches)?;
     for route in matches.try_get_many::<String>(ROUTE_ARG).ok().flatten().unwrap_or_default() {
@@ -426,7 +436,7 @@ const SHORT_HTTP_EXAMPLES: &str = "\
 Examples:
   pico http 3000 --private
   pico http 3000 --public
-  pico http 3000 --name shop --basic-auth guest:s3cret
+  pico http 3000 --name shop --basic-auth guest
   pico http ./site --public
   pico http 3000 --private --request-header 'X-Api-Key: abc' --response-header 'Vary: Cookie'
   pico http 5173 --private --host-header rewrite --route /api=8000,host-header=keep";

@@ -25,6 +25,7 @@ mod login;
 mod man;
 mod manage;
 mod ngrok;
+mod password;
 mod pause;
 mod public_address;
 mod public_port;

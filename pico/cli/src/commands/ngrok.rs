@@ -145,7 +145,7 @@ const ALIASES: &[(&str, &str)] = &[
 const UNSUPPORTED_FLAGS: &[(&[&str], &str)] = &[
     (
         &["auth", "pass", "password", "user", "username"],
-        "use --basic-auth USER:PASSWORD for HTTP, or --private",
+        "use --basic-auth USER for HTTP, or --private",
     ),
     (
         &["insecure*", "no-tls-verify", "no-verify", "skip-verify"],

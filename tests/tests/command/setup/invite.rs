@@ -65,6 +65,15 @@ fn an_invited_user_exposes_a_service_under_a_stable_name(on: &'static Runtime) {
         let header = format!("authorization: Basic {encoded}\r\n");
         assert_eq!(status(&server, "alice-shop", &header), expected, "{credentials}");
     }
+    let mut prompted = laptop.command(&format!("http {port} --name wiki --basic-auth bob"));
+    let mut prompted = Process::start_with_input("pico", &mut prompted);
+    prompted.tell("open sesame");
+    assert_eq!(online(&mut prompted), "alice-wiki");
+    for (credentials, expected) in [("bob:", 401), ("bob:open sesame", 200)] {
+        let encoded = data_encoding::BASE64.encode(credentials.as_bytes());
+        let header = format!("authorization: Basic {encoded}\r\n");
+        assert_eq!(status(&server, "alice-wiki", &header), expected, "{credentials}");
+    }
     for wrong in ["hunter2", ":hunter2", "hunter2:", ""] {
         let error = laptop.run(&format!("http {port} --basic-auth={wrong}")).refused("USER");
         assert!(!error.contains("hunter2"), "{error}");

@@ -8,10 +8,9 @@ use super::{
     tenant_filter_flag,
 };
 use crate::commands::admin::Session;
-use crate::commands::{flag, option};
+use crate::commands::{flag, option, password};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
-use console::Term;
 use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys, clean, clean_user};
 use pico_io::config::{Refusal, parse_user_line};
 use pico_io::folder::target::percent_encode;
@@ -19,7 +18,6 @@ use pico_io::parse::secret;
 use pico_io::run::Failure;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use std::io::{self, IsTerminal as _};
 
 pub(super) fn command() -> Command {
     let endpoint =
@@ -184,8 +182,7 @@ fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failu
             warn("--user: the comma is part of the password; repeat the flag for several users");
         }
         users.retain(|line| user_name(line) != user_name(user));
-        let password = (!user.contains(':')).then(|| ask_password(user)).transpose()?;
-        users.push(password.map_or_else(|| user.into(), |password| format!("{user}:{password}")));
+        users.push(password::complete(user)?);
     }
     Ok(())
 }
@@ -202,16 +199,6 @@ fn read_users(file: &str) -> Result<Vec<String>, String> {
     let users: Option<Vec<_>> = lines.map(|line| parse_user_line(line).ok()).collect();
     let expected = "--users-file: expected one or more lines, each with NAME:PASSWORD";
     users.filter(|all| !all.is_empty()).ok_or_else(|| expected.into())
-}
-
-/// Reads a password from the terminal without echo, or as one line of standard input.
-fn ask_password(user: &str) -> io::Result<String> {
-    if !io::stdin().is_terminal() {
-        return io::stdin().lines().next().transpose().map(Option::unwrap_or_default);
-    }
-    let terminal = Term::stderr();
-    terminal.write_str(&format!("Password for {}: ", pico_io::log::escape(user)))?;
-    terminal.read_secure_line()
 }
 
 /// A rule as the management API returns it.

@@ -99,7 +99,7 @@ impl Invocation {
     }
 
     /// Adds an argument to the command line or, if it is secret, to the environment.
-    fn add_argument(&mut self, argument: &Arg, values: Vec<String>) -> Result<(), Refusal> {
+    fn add_argument(&mut self, argument: &Arg, mut values: Vec<String>) -> Result<(), Refusal> {
         let id = argument.get_id().as_str();
         let is_secret = (id == BASIC_AUTH_ARG
             || SERVER_KEYS.is_secret(id)
@@ -110,6 +110,10 @@ impl Invocation {
             return Err(Refusal(format!(
                 "--{id}: a service takes one user; list several in --service.access.users-file"
             )));
+        }
+        if let (BASIC_AUTH_ARG, [user]) = (id, &mut values[..]) {
+            *user = crate::commands::password::complete(user)
+                .map_err(|why| Refusal(format!("--{id}: {why}")))?;
         }
         match (argument.get_long(), argument.get_env().filter(|_| is_secret)) {
             (_, Some(variable)) => {

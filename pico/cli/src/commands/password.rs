@@ -1,0 +1,21 @@
+//! Prompts for a user's password, which keeps it out of the process list and the shell history.
+
+use console::Term;
+use std::io::{self, IsTerminal as _};
+
+/// Completes `USER` to `USER:PASSWORD`. The password comes from the terminal without echo, or is
+/// one line of standard input. A text that already has a password is returned unchanged.
+pub(super) fn complete(user: &str) -> io::Result<String> {
+    // An empty name is an error, which the caller reports.
+    if user.is_empty() || user.contains(':') {
+        return Ok(user.into());
+    }
+    let password = if io::stdin().is_terminal() {
+        let terminal = Term::stderr();
+        terminal.write_str(&format!("Password for {}: ", pico_io::log::escape(user)))?;
+        terminal.read_secure_line()?
+    } else {
+        io::stdin().lines().next().transpose()?.unwrap_or_default()
+    };
+    Ok(format!("{user}:{password}"))
+}
