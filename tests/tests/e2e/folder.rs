@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Response, Runtime, Server, TOKEN, deploy, until};
+use pico_sim::e2e::{Agent, Process, Response, Runtime, Server, TOKEN, deploy, until};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::symlink;
@@ -17,6 +17,7 @@ pico_sim::once!(
     single_page_app_gets_its_index_for_pages_but_not_for_assets,
     a_stalled_download_blocks_nothing_and_a_truncated_file_fails,
     config_reload_adds_a_password_protected_folder,
+    files_that_the_settings_name_are_neither_served_nor_listed,
     invalid_folder_path_or_option_is_an_error,
     folders_are_served_whenever_they_exist,
 );
@@ -215,6 +216,56 @@ fn config_reload_adds_a_password_protected_folder(on: &'static Runtime) {
     let page = get("b", "sec-fetch-mode: navigate\r\n");
     assert!(page.text().contains("<h1>Sign-in required"), "{page:?}");
     assert!(page.head.get("www-authenticate").is_some_and(|value| value.starts_with("Basic")));
+}
+
+fn files_that_the_settings_name_are_neither_served_nor_listed(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let folder = Folder::new();
+    let path = |name: &str| folder.0.join(name);
+    fs::create_dir_all(path("config/profiles")).unwrap();
+    folder.write("page", "page");
+    folder.write("token", TOKEN);
+    folder.write("users", "ann:one\n");
+    folder.write("config/profiles/unused.json", "{}");
+    symlink("token", path("symbolic")).unwrap();
+    fs::hard_link(path("users"), path("hard")).unwrap();
+    let config = |users: &str| {
+        let text = format!(
+            "connect: {{url: 'http://{}', token-file: symbolic}}\naccess-log.file: log\n\
+             listeners:\n- {{endpoint: a, addr: ., access.public: true}}\n\
+             - {{endpoint: {users}, addr: ., access.users-file: {users}}}\n",
+            server.upstream
+        );
+        folder.write("agent.yaml", &text);
+    };
+    config("users");
+    let mut command = on.command();
+    command.args(["agent", "start", "--config", "agent.yaml", "--watch"]);
+    command.current_dir(&folder.0).env("PICO_CONFIG_DIR", path("config"));
+    let agent = Process::start("agent", &mut command);
+    let get = |target: &str| server.client().call("GET", target, "a", "");
+    let assert_hidden = |names: &[&str]| {
+        let listing = get("/").text();
+        assert!(listing.contains(">page<"), "{listing}");
+        for name in names {
+            assert_eq!(get(&format!("/{name}")).status, 404, "{name}");
+            assert!(!listing.contains(&format!(">{name}<")), "{listing}");
+        }
+    };
+    until("the folder", || get("/page").text() == "page");
+    assert_hidden(&["token", "symbolic", "users", "hard", "log", "agent.yaml"]);
+    assert_hidden(&["config/profiles/unused.json"]);
+
+    // The new files are hidden, and so are the old ones under their other names.
+    folder.write("token", TOKEN);
+    folder.write("users", "ann:two\n");
+    fs::rename(path("agent.yaml"), path("agent.old")).unwrap();
+    folder.write("others", "bob:one\n");
+    assert_eq!(get("/others").status, 200);
+    config("others");
+    agent.hang_up();
+    until("the reload", || server.client().call("GET", "/", "others", "").status == 401);
+    assert_hidden(&["token", "symbolic", "users", "hard", "others", "agent.yaml", "agent.old"]);
 }
 
 fn invalid_folder_path_or_option_is_an_error(on: &'static Runtime) {

@@ -38,7 +38,7 @@ pub(crate) use token_origin::{Renewal, SavedLogin};
 use super::empty::CONFIG_SETTING;
 use super::layers::{BrokenLists, Layers, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
-use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
+use super::{ConfigErrors, ProfileInUse, Profiles, Refusal, Setting, Warning};
 use crate::driver::in_process::Dialer;
 use crate::driver::process;
 use crate::log::{Level, Logs};
@@ -148,6 +148,7 @@ impl Agent {
         let mut errors = ConfigErrors::default();
         agent.broken_lists = sources.broken_lists;
         let layers = KEYS.load(&mut agent, sources, &mut errors);
+        Profiles::hide_from_folders();
         if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {
             errors.add(format!("{file}: {LISTENERS_KEY}: expected at least one listener"));
         }

@@ -325,6 +325,15 @@ mod tests {
     }
 
     #[test]
+    fn every_file_that_a_key_of_the_agent_names_is_hidden_from_folders() {
+        for key in AGENT_KEYS.iter().filter(|key| key.placeholder() == "FILE") {
+            let file = std::env::temp_dir().canonicalize().unwrap().join(key.name);
+            key.set(&mut super::super::Agent::default(), file.to_str().unwrap()).unwrap();
+            assert!(crate::folder::hidden::HiddenFiles::current().has_path(&file), "{}", key.name);
+        }
+    }
+
+    #[test]
     fn keywords_are_accepted_in_any_letter_case() {
         check_keywords(&SERVER_KEYS);
         check_keywords(&AGENT_KEYS);

@@ -332,6 +332,7 @@ impl<S> Keys<S> {
         layers: &mut Layers,
         errors: &mut ConfigErrors,
     ) {
+        crate::folder::hide(Path::new(path));
         let Some(mut document) = errors.ok_or_record(yaml::read(Path::new(path))) else { return };
         layers.file = Some(path.to_owned());
         layers.invisible_char_warnings = document.invisible_char_warnings;

@@ -112,6 +112,13 @@ impl Profiles {
         Ok(Self { directory: directory.ok_or(unknown)? })
     }
 
+    /// Keeps folders from serving any of the user's profiles, whichever is in use.
+    pub(super) fn hide_from_folders() {
+        if let Ok(profiles) = Self::for_current_user() {
+            crate::folder::hide(&profiles.directory);
+        }
+    }
+
     /// Creates or replaces a profile. `root_cas` has the CAs to trust, in PEM. Returns the path of
     /// the profile's file.
     pub fn save(

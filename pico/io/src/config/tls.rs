@@ -133,9 +133,13 @@ pub(super) fn append_paths(files: &mut Vec<PathBuf>, text: &str) -> Result<(), S
     Ok(())
 }
 
+/// Parses the value of a key that names one file. No folder serves that file from then on.
 #[expect(clippy::unnecessary_wraps, reason = "the signature must match `Key::set`")]
 pub(super) fn set_file(file: &mut Option<PathBuf>, text: &str) -> Result<(), String> {
     *file = Some(crate::parse::file_name::expand_home(text.as_ref())).filter(|_| !text.is_empty());
+    if let Some(file) = file {
+        crate::folder::hide(file);
+    }
     Ok(())
 }
 

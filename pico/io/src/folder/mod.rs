@@ -6,6 +6,7 @@
 pub mod conditions;
 mod connection;
 mod fallback;
+pub(crate) mod hidden;
 mod listing;
 mod response;
 mod root;
@@ -15,6 +16,7 @@ mod windows;
 
 use crate::driver::in_process::Listener;
 use crate::sys::thread;
+pub(crate) use hidden::hide;
 use pico_core::agent::PathPrefix;
 use std::io;
 use std::path::PathBuf;

@@ -1,5 +1,6 @@
 //! Access to the files below a folder, and to nothing else.
 
+use super::hidden::HiddenFiles;
 use super::target::is_servable_name;
 #[cfg(windows)]
 use super::windows::{is_hidden, open_below};
@@ -7,9 +8,14 @@ use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-/// A folder, by its canonical path.
-pub(super) struct Root(PathBuf);
+/// A folder, as one request sees it.
+pub(super) struct Root {
+    /// The canonical path.
+    path: PathBuf,
+    hidden: Arc<HiddenFiles>,
+}
 
 /// A regular file or a directory that may be served.
 pub(super) struct ServableEntry {
@@ -23,13 +29,15 @@ impl Root {
     /// have replaced the folder. The root of the file system is never served.
     pub(super) fn new(path: &Path) -> io::Result<Self> {
         let path = path.canonicalize()?;
-        let is_served = path.parent().is_some() && path.is_dir();
-        is_served.then_some(Self(path)).ok_or_else(|| ErrorKind::NotFound.into())
+        if path.parent().is_none() || !path.is_dir() {
+            return Err(ErrorKind::NotFound.into());
+        }
+        Ok(Self { path, hidden: HiddenFiles::current() })
     }
 
     /// Looks up the path that consists of `names`.
     pub(super) fn find(&self, names: &[String]) -> io::Result<ServableEntry> {
-        let top = ServableEntry { metadata: self.0.metadata()?, path: self.0.clone() };
+        let top = ServableEntry { metadata: self.path.metadata()?, path: self.path.clone() };
         names.iter().try_fold(top, |parent, name| self.find_child(&parent, name))
     }
 
@@ -56,10 +64,12 @@ impl Root {
             name.to_str().is_some_and(|name| is_servable_name(name, depth == 0))
         };
         let is_inside = path
-            .strip_prefix(&self.0)
+            .strip_prefix(&self.path)
             .is_ok_and(|below| below.iter().enumerate().all(is_visible_at));
-        let is_served = is_servable_name(name, parent.path == self.0)
+        let is_served = is_servable_name(name, parent.path == self.path)
             && is_inside
+            && !self.hidden.has_path(&path)
+            && !self.hidden.has_file(&metadata)
             && (metadata.is_file() || metadata.is_dir());
         if is_served {
             Ok(ServableEntry { path, metadata })
@@ -75,10 +85,13 @@ impl Root {
 
     /// Opens a regular file, and returns its current metadata.
     pub(super) fn open(&self, found: &ServableEntry) -> io::Result<(File, Metadata)> {
-        let below = found.path.strip_prefix(&self.0).map_err(|_| ErrorKind::NotFound)?;
-        let file = open_below(&self.0, below)?;
+        let below = found.path.strip_prefix(&self.path).map_err(|_| ErrorKind::NotFound)?;
+        let file = open_below(&self.path, below)?;
         let metadata = file.metadata()?;
-        if metadata.is_file() { Ok((file, metadata)) } else { Err(ErrorKind::NotFound.into()) }
+        if !metadata.is_file() || self.hidden.has_file(&metadata) {
+            return Err(ErrorKind::NotFound.into());
+        }
+        Ok((file, metadata))
     }
 }
 
