@@ -83,17 +83,17 @@ func (c *Client) configure(config Config) error {
 	// The name is optional, and 63 characters fit in its 255 bytes.
 	host, _ := os.Hostname()
 	c.hello, c.instance = rpc.NewHello(fmt.Sprintf("%.63s", printable(host)), software), hex.EncodeToString(instance[:])
-	tokens, err := newTokenSource(c.alive, config)
-	if err != nil {
-		return err
-	}
-	if c.upstream, err = newDialer(config, "Server", config.Server, software, tokens); err != nil {
+	if c.upstream, err = newDialer(config, "Server", config.Server, software); err != nil {
 		return err
 	}
 	c.proxyPort = c.upstream
 	if config.TCPServer != config.Server {
-		c.proxyPort, err = newDialer(config, "TCPServer", config.TCPServer, software, tokens)
+		if c.proxyPort, err = newDialer(config, "TCPServer", config.TCPServer, software); err != nil {
+			return err
+		}
 	}
+	tokens, err := newTokenSource(c.alive, config, c.upstream.isPlain() || c.proxyPort.isPlain())
+	c.upstream.tokens, c.proxyPort.tokens = tokens, tokens
 	return err
 }
 

@@ -24,7 +24,8 @@ type Config struct {
 	TCPServer string
 
 	// Token is a token that never changes. Set at most one of Token, TokenFile and TokenFunc.
-	// All three also accept an invite, and use only its token, not its URLs or CAs.
+	// All three also accept an invite, and use only its token, not its URLs or CAs. The token of
+	// an https invite requires https URLs, unless the server is on this machine.
 	Token string
 	// TokenFile is the path of a file that contains the token. The client reads it every second.
 	TokenFile string
@@ -88,7 +89,7 @@ func isHTTP(u *url.URL) bool { return u.Scheme == "http" || u.Scheme == "https" 
 var endpointPattern = regexp.MustCompile(`^[\w.-][\w.~-]*$`)
 
 func checkEndpoint(endpoint string, tcp bool) error {
-	if token, err := unwrapInvite(endpoint); err == nil && token != endpoint {
+	if token, err := unwrapInvite(endpoint, false); err == nil && token != endpoint {
 		return fail(ErrConfig, "the endpoint name is an invite; pass the invite as Token")
 	}
 	limit := 128

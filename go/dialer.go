@@ -55,12 +55,12 @@ type dialResult struct {
 	token  string
 }
 
-func newDialer(config Config, setting, server, userAgent string, tokens *tokenSource) (d *dialer, err error) {
+func newDialer(config Config, setting, server, userAgent string) (d *dialer, err error) {
 	hasTLS := config.TLS != nil
 	if !hasTLS {
 		config.TLS = &tls.Config{}
 	}
-	d = &dialer{tls: config.TLS.Clone(), tokens: tokens, userAgent: userAgent, lookup: net.DefaultResolver.LookupHost}
+	d = &dialer{tls: config.TLS.Clone(), userAgent: userAgent, lookup: net.DefaultResolver.LookupHost}
 	d.connect = new(net.Dialer).DialContext
 	if config.DialContext != nil {
 		d.connect = config.DialContext
@@ -78,6 +78,14 @@ func newDialer(config Config, setting, server, userAgent string, tokens *tokenSo
 	}
 	d.proxy, err = selectProxy(config, d.server)
 	return d, err
+}
+
+// isPlain reports whether a token would cross a network without TLS.
+func (d *dialer) isPlain() bool {
+	host := d.server.Hostname()
+	ip := net.ParseIP(host)
+	local := strings.EqualFold(host, "localhost") || ip.IsLoopback() || ip.IsUnspecified()
+	return d.server.Scheme != "https" && (!local || d.proxy != nil)
 }
 
 // dial opens a WebSocket with the current token.

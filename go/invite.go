@@ -28,10 +28,12 @@ var (
 	notAlphanumeric = regexp.MustCompile(`[^A-Za-z0-9]+`)
 
 	errBadInvite = errors.New("the invite is incomplete, damaged or for a newer version of Pico; copy it again")
+	errPlainText = errors.New("the token of an https:// invite must not travel in plain text; use https:// for Server and TCPServer")
 )
 
 // unwrapInvite returns the token of the invite in text, or text itself if it contains no invite.
-func unwrapInvite(text string) (string, error) {
+// plain is true if the token would cross a network without TLS.
+func unwrapInvite(text string, plain bool) (string, error) {
 	var found []byte
 	compact := strings.ToUpper(notAlphanumeric.ReplaceAllString(text, ""))
 	for _, candidate := range strings.Split(compact, "PICO1")[1:] {
@@ -43,7 +45,7 @@ func unwrapInvite(text string) (string, error) {
 	}
 	switch {
 	case found != nil:
-		return inviteToken(found)
+		return inviteToken(found, plain)
 	case inviteStart.MatchString(text):
 		// The text must not be sent as a token, because it can contain an admin token.
 		return "", errBadInvite
@@ -74,7 +76,7 @@ func decodeInvite(text string) []byte {
 func fieldSize(field []byte) int { return 3 + int(binary.BigEndian.Uint16(field[1:])) }
 
 // inviteToken validates the result of decodeInvite and returns its token. CAs are skipped.
-func inviteToken(fields []byte) (string, error) {
+func inviteToken(fields []byte, plain bool) (string, error) {
 	values := map[byte]string{}
 	for ; len(fields) > 0; fields = fields[fieldSize(fields):] {
 		tag, value, valid := fields[0], string(fields[3:fieldSize(fields)]), true
@@ -94,6 +96,9 @@ func inviteToken(fields []byte) (string, error) {
 	}
 	if values[tagURL] == "" || values[tagToken] == "" {
 		return "", errors.New("the invite lacks a URL or a token; ask for a new invite")
+	}
+	if plain && strings.HasPrefix(values[tagURL], "https:") {
+		return "", errPlainText
 	}
 	return values[tagToken], nil
 }

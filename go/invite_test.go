@@ -5,6 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/json"
+	"net"
+	"net/http"
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -37,13 +40,49 @@ func TestInviteVectors(t *testing.T) {
 		full, strings.ToUpper(full), full + "\n" + full, profile.Token,
 		"On pico1, run “pico login " + full[:20] + "\r\n> " + full[20:] + "” before 10:00.",
 	} {
-		token, err := checkToken(text, nil)
+		token, err := new(tokenSource).check(text, nil)
 		check(t, err)
 		equal(t, token, profile.Token)
 	}
-	token, err := checkToken(expired, nil)
+	token, err := new(tokenSource).check(expired, nil)
 	check(t, err)
 	equal(t, strings.Count(token, "."), 2)
+}
+
+func TestTokenOfHTTPSInviteNeverTravelsInPlainText(t *testing.T) {
+	invite := encodeInvite(inviteURL, "\x02secret")
+	proxy := http.ProxyURL(&url.URL{Scheme: "http", Host: "proxy.test:3128"})
+	for _, config := range []Config{
+		{Server: "http://pico.test", Token: invite},
+		{Server: "ws://10.0.0.1:8002", Token: invite},
+		{Server: "https://pico.test", TCPServer: "http://pico.test", Token: invite},
+		{Server: "http://localhost:8002", Proxy: proxy, Token: invite},
+	} {
+		_, err := NewClient(config)
+		matches(t, err, ErrConfig)
+	}
+	for _, config := range []Config{
+		{Server: "https://other.test", Token: invite},
+		{Server: "http://localhost:8002", TCPServer: "http://[::1]:8001", Token: invite},
+		{Server: "http://10.0.0.1:8002", Token: "secret"},
+		{Server: "http://10.0.0.1:8002", Token: encodeInvite("\x01http://pico.test", "\x02secret")},
+	} {
+		client, err := NewClient(config)
+		check(t, err)
+		client.Close()
+	}
+	client, err := NewClient(Config{
+		Server:    "http://pico.test",
+		TokenFunc: func(context.Context) (string, error) { return invite, nil },
+		DialContext: func(context.Context, string, string) (net.Conn, error) {
+			t.Error("the client has dialed")
+			return nil, net.ErrClosed
+		},
+	})
+	check(t, err)
+	defer client.Close()
+	_, err = client.Listen(context.Background(), "shop")
+	matches(t, err, ErrToken)
 }
 
 func TestInvalidInviteIsRejectedWithoutBeingRepeated(t *testing.T) {
@@ -57,7 +96,7 @@ func TestInvalidInviteIsRejectedWithoutBeingRepeated(t *testing.T) {
 		texts = append(texts, invite[:size])
 	}
 	for _, text := range texts {
-		_, err := NewClient(Config{Server: "http://pico.test", Token: text})
+		_, err := NewClient(Config{Server: "https://pico.test", Token: text})
 		matches(t, err, ErrConfig)
 		checkSafe(t, err)
 		equal(t, strings.Contains(err.Error(), text[5:15]), false)
@@ -72,10 +111,10 @@ func FuzzInvite(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, tag byte, value string) {
 		invite := encodeInvite(string([]byte{tag})+value[:min(len(value), 1<<15)], inviteURL, "\x02token", "\x06admin")
 		if tag > tagAdminToken {
-			_, err := unwrapInvite(invite)
+			_, err := unwrapInvite(invite, false)
 			check(t, err)
 		}
-		if token, err := unwrapInvite(invite + " " + text); err == nil {
+		if token, err := unwrapInvite(invite+" "+text, false); err == nil {
 			equal(t, token, "token")
 		}
 	})

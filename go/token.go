@@ -34,6 +34,7 @@ type tokenSource struct {
 	log     *slog.Logger
 	fetch   func(context.Context) (string, error) // nil if the token never changes
 	poll    bool                                  // whether to fetch every second
+	plain   bool                                  // whether tokens cross a network without TLS
 	timeout time.Duration
 	slots   chan struct{} // one value per call of fetch that has not returned
 
@@ -48,19 +49,19 @@ type tokenSource struct {
 	retries   int       // renewals after failures since a node last accepted a token
 }
 
-func newTokenSource(ctx context.Context, config Config) (*tokenSource, error) {
-	s := &tokenSource{ctx: ctx, log: config.Logger, fetch: config.TokenFunc, changed: make(chan struct{})}
+func newTokenSource(ctx context.Context, config Config, plain bool) (*tokenSource, error) {
+	s := &tokenSource{ctx: ctx, log: config.Logger, fetch: config.TokenFunc, plain: plain, changed: make(chan struct{})}
 	s.timeout, s.slots = tokenTimeout, make(chan struct{}, maxFetches)
 	var err error
 	switch fixed, file := config.Token != "", config.TokenFile != ""; {
 	case fixed && file, (fixed || file) && s.fetch != nil:
 		err = errors.New("set only one of Token, TokenFile and TokenFunc")
 	case fixed:
-		s.token, err = checkToken(config.Token, nil)
+		s.token, err = s.check(config.Token, nil)
 	case file:
 		s.fetch = func(context.Context) (string, error) { return readTokenFile(config.TokenFile) }
 		s.poll = true
-		s.token, err = checkToken(s.fetch(ctx))
+		s.token, err = s.check(s.fetch(ctx))
 	}
 	if err != nil {
 		return nil, fail(ErrConfig, "%w", err)
@@ -193,7 +194,7 @@ func (s *tokenSource) runFetch(old string, logFailure bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 	defer cancel()
 	inTime := context.AfterFunc(ctx, func() { finish("", ctx.Err()) })
-	token, err := checkToken(s.fetch(ctx))
+	token, err := s.check(s.fetch(ctx))
 	if inTime() {
 		finish(token, err)
 		return
@@ -246,10 +247,10 @@ func renewalTime(token string, now time.Time) time.Time {
 	return now.Round(0).Add(remaining / 2)
 }
 
-// checkToken trims and validates the result of a fetch, and replaces an invite with its token.
-func checkToken(token string, err error) (string, error) {
+// check trims and validates the result of a fetch, and replaces an invite with its token.
+func (s *tokenSource) check(token string, err error) (string, error) {
 	if err == nil {
-		token, err = unwrapInvite(token)
+		token, err = unwrapInvite(token, s.plain)
 	}
 	if err != nil {
 		return "", err

@@ -46,7 +46,8 @@ impl ClientBuilder {
 
     /// Sets a token that never changes.
     ///
-    /// Every source of tokens also accepts an invite, of which the client uses only the token.
+    /// Every source of tokens also accepts an invite, of which the client uses only the token. The
+    /// token of an HTTPS invite requires `https://` URLs, unless the server is on this machine.
     pub fn token(self, token: impl Into<String>) -> Self {
         self.set("connect.token", token.into().trim())
     }

@@ -1,12 +1,40 @@
 //! The renewal of tokens.
 
 use crate::library::kit::{File, guarded, run, token};
-use pico::{ErrorKind, Event};
+use pico::{Client, ErrorKind, Event};
+use pico_io::parse::invite::{self, TOKEN_TAG, URL_TAG};
 use std::future::ready;
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Builder;
+
+#[test]
+fn token_of_an_https_invite_is_refused_for_plain_text_from_every_source() {
+    run(async {
+        let fields = [(URL_TAG, &b"https://pico.test"[..]), (TOKEN_TAG, b"hush")];
+        let invite = invite::encode(fields.into_iter()).unwrap();
+        let file = File::new(&invite);
+        let plain = || Client::builder().server("http://pico.test");
+        let mixed = || Client::builder().server("https://pico.test").tcp_server("http://pico.test");
+        for builder in [plain, mixed] {
+            for builder in [builder().token(&invite), builder().token_file(&file.0)] {
+                assert_eq!(builder.build().unwrap_err().kind(), ErrorKind::Config);
+            }
+            let invite = invite.clone();
+            let callback = move || ready(Ok::<_, &str>(invite.clone()));
+            let client = builder().token_with(callback).build().unwrap();
+            assert_eq!(client.connect("db").await.unwrap_err().kind(), ErrorKind::Token);
+        }
+
+        // An invite that replaces another token is refused too.
+        std::fs::write(&file.0, "bare").unwrap();
+        let client = plain().token_file(&file.0).build().unwrap();
+        let mut events = client.events();
+        std::fs::write(&file.0, &invite).unwrap();
+        while !matches!(events.recv().await.unwrap(), Event::TokenFailed { .. }) {}
+    });
+}
 
 #[test]
 fn a_replaced_token_file_is_used_at_once() {

@@ -12,6 +12,7 @@ use pico_io::http_client::{Client, Error, Request, Url};
 use pico_io::log::tls::last_outbound_rejection;
 use pico_io::log::{self, escape};
 use pico_io::parse::address::{format_host_port, split_url};
+use pico_io::parse::channel::Channel;
 use pico_io::parse::secret;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
@@ -102,7 +103,9 @@ impl Session {
                 ClientTls { server_name: given.server_name.or(target.tls.server_name), ..given };
         }
         if let Some(file) = matches.get_one::<String>(TOKEN_FILE_ARG) {
-            let token = secret::read_admin_token("--token-file", file.as_ref()).map_err(Refusal)?;
+            let channel = Channel::of_url(&target.url);
+            let token = secret::read_admin_token("--token-file", file.as_ref(), channel)
+                .map_err(Refusal)?;
             target.credentials = Credentials::Token(token);
         }
         if let UrlSource::Discovered(source) = &target.source {
@@ -116,6 +119,11 @@ impl Session {
     /// Creates a client for `target`.
     pub(super) fn connect<P: Platform>(target: AdminTarget) -> Result<Self, Failure> {
         let ((host, port), prefix, secure) = parse_url(&target.url)?;
+        if let Credentials::Profile { name, requires_tls, .. } = &target.credentials
+            && let Err(why) = Channel::of_url(&target.url).check(*requires_tls)
+        {
+            return Err(Refusal(format!("profile {name}: {}: {why}", target.url)).into());
+        }
         let mut client = Client::new::<P>();
         client.tls = target.tls;
         client.timeout = RESPONSE_TIMEOUT;

@@ -47,6 +47,7 @@ pub(super) enum Credentials {
     Profile {
         name: String,
         token: String,
+        requires_tls: bool,
     },
     /// A tenant's credential, from a profile.
     Tenant(String),
@@ -157,7 +158,8 @@ impl AdminTarget {
     /// Returns the admin port of a profile, if it has one.
     pub(super) fn of_profile(name: &str, profile: &Profile) -> Option<Self> {
         let url = profile.admin_url.clone()?;
-        let credentials = |token| Credentials::Profile { name: name.into(), token };
+        let requires_tls = profile.requires_tls();
+        let credentials = |token| Credentials::Profile { name: name.into(), token, requires_tls };
         Some(Self {
             credentials: profile.admin_token.clone().map_or(Credentials::None, credentials),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },

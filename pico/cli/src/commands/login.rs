@@ -10,12 +10,12 @@ use pico_io::auth::{self, token};
 use pico_io::config::{PROFILE_NAME_MAX, Profile, ProfileSelection, Profiles, Refusal};
 use pico_io::log;
 use pico_io::parse::address::split_url;
+use pico_io::parse::channel::Channel;
 use pico_io::parse::{secret, text};
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::reload::read_all;
 use std::io::{self, IsTerminal as _};
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// Defines `pico login`, `pico logout` and `pico profile`.
@@ -195,8 +195,9 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
     let mut invite = match matches.get_one::<String>(URL_ARG) {
         Some(url) => {
             let file = matches.get_one::<PathBuf>(TOKEN_FILE_ARG);
-            let token =
-                file.map(|file| secret::read_client_token("--token-file", file)).transpose()?;
+            let channel = Channel::of_url(url);
+            let token = file.map(|file| secret::read_client_token("--token-file", file, channel));
+            let token = token.transpose()?;
             let profile = Profile { url: url.clone(), token, ..Profile::default() };
             Invite { profile, root_cas: Vec::new() }
         }
@@ -263,7 +264,7 @@ pub(super) fn describe_token(profile: &Profile) -> String {
     }
 }
 
-/// Warns if a profile sends a token over the network without TLS.
+/// Warns about each URL of a profile at which a token would cross the network without TLS.
 pub(super) fn warn_if_unencrypted(profile: &Profile) {
     let urls = [
         (Some(&profile.url), &profile.token),
@@ -271,14 +272,15 @@ pub(super) fn warn_if_unencrypted(profile: &Profile) {
         (profile.admin_url.as_ref(), &profile.admin_token),
     ];
     for url in urls.into_iter().filter_map(|(url, token)| token.as_ref().and(url)) {
-        if let Ok(((host, _), _, false)) = split_url(url, &["http"])
-            && host != "localhost"
-            && !host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        {
-            log::write_stderr(&format!(
-                "warning: {url} has no TLS, so the token can be intercepted"
-            ));
+        if Channel::of_url(url) == Channel::Protected {
+            continue;
         }
+        let effect = if profile.requires_tls() {
+            "commands do not send this invite's token there"
+        } else {
+            "the token can be intercepted"
+        };
+        log::write_stderr(&format!("warning: {url} has no TLS, so {effect}"));
     }
 }
 

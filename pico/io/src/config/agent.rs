@@ -42,9 +42,10 @@ use super::{ConfigErrors, ProfileInUse, Profiles, Refusal, Setting, Warning};
 use crate::driver::in_process::Dialer;
 use crate::driver::process;
 use crate::log::{Level, Logs};
-use crate::parse::address::parse_service;
-use crate::parse::secret;
+use crate::parse::address::{parse_service, split_url};
+use crate::parse::channel::{Channel, Token};
 use crate::parse::yaml::{LISTENERS_KEY, is_access_restriction};
+use crate::parse::{invite, secret};
 use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;
 use crate::transport::tls::{ClientTls, SuppliedTls};
@@ -74,6 +75,8 @@ pub struct Agent {
     pub access_log: AccessLog,
     /// The file from which the token is read, if any.
     pub token_file: Option<PathBuf>,
+    /// Whether the initial token is that of an HTTPS invite.
+    pub(crate) token_requires_tls: bool,
     /// TLS and proxy settings for outbound connections. Each `Transport::Profile` is an index into
     /// this list.
     pub(crate) profiles: Vec<DialProfile>,
@@ -232,6 +235,25 @@ impl Agent {
         self.options.token = token.map(BearerToken);
     }
 
+    fn set_configured_token(&mut self, token: Option<Token>) {
+        self.token_requires_tls = token.as_ref().is_some_and(|token| token.requires_tls);
+        self.set_token(token.map(|token| token.text));
+    }
+
+    /// Returns how the agent's token travels to the server.
+    pub(crate) fn channel(&self) -> Channel {
+        let has_proxy = matches!(self.proxy, ProxyChoice::Via(..));
+        Channel::new(&self.options.server.host, self.secure, has_proxy)
+    }
+
+    /// Returns how the agent's token would travel to another URL, with the same proxy setting.
+    pub(crate) fn channel_to(&self, url: &str) -> Channel {
+        let Ok(((host, _), _, uses_tls)) = split_url(url, &["http", "ws"]) else {
+            return Channel::Plain;
+        };
+        Channel::new(&host, uses_tls, matches!(self.proxy_url, ProxyUrl::Given(_)))
+    }
+
     /// Returns the token that the agent presents.
     pub fn token(&self) -> Option<&str> {
         self.options.token.as_ref().map(|BearerToken(token)| token.as_str())
@@ -277,10 +299,14 @@ impl Agent {
                     "connect.token-file: conflicts with connect.token; set only one of them".into(),
                 );
             }
-            self.set_token(errors.ok_or_record(read_token(file)));
+            let token = secret::read_token(TOKEN_FILE_KEY, file, invite::TOKEN_TAG);
+            self.set_configured_token(errors.ok_or_record(token));
             self.options.can_refresh_token = true;
         }
         self.select_server_transport(errors);
+        if let Err(why) = self.channel().check(self.token_requires_tls) {
+            errors.add(format!("connect.url: {why}"));
+        }
         errors.ok_or_record(self.inspector.check_memory_limit());
         errors.ok_or_record(self.options.validate().map_err(|why| why.to_string()));
     }
@@ -306,6 +332,7 @@ impl Default for Agent {
             workers: 1,
             access_log: AccessLog::default(),
             token_file: None,
+            token_requires_tls: false,
             profiles: Vec::new(),
             secure: false,
             tls: ClientTls::default(),
@@ -355,9 +382,9 @@ fn report_ignored_restrictions(layers: &Layers, runnable: bool, errors: &mut Con
     }
 }
 
-/// Reads the agent's current token from `file`.
-pub fn read_token(file: &Path) -> Result<String, String> {
-    secret::read_client_token("connect.token-file", file)
+/// Reads the agent's current token from `file`, for use on `channel`.
+pub(crate) fn read_token(file: &Path, channel: Channel) -> Result<String, String> {
+    secret::read_client_token(TOKEN_FILE_KEY, file, channel)
 }
 
 /// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
@@ -386,6 +413,7 @@ fn parse_endpoint_id(text: &str) -> Result<EndpointId, String> {
     EndpointId::parse(text.as_bytes()).map_err(|_| wrong())
 }
 
+const TOKEN_FILE_KEY: &str = "connect.token-file";
 /// The end of the error message for TLS options on a service address that does not use TLS.
 const NEEDS_HTTPS: &str = "must start with https:// to use TLS options";
 

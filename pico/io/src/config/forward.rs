@@ -9,8 +9,9 @@ use super::value::{parse_duration, parse_positive_duration};
 use super::{ConfigErrors, ProfileInUse, Refusal, SavedLogin, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_url};
-use crate::parse::secret;
+use crate::parse::channel::{Channel, Token};
 use crate::parse::yaml::LISTENERS_KEY;
+use crate::parse::{invite, secret};
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, SuppliedTls};
@@ -36,6 +37,8 @@ pub struct Forward {
     pub server: Server,
     /// The token to present.
     pub token: Option<String>,
+    /// Whether the initial token is that of an HTTPS invite.
+    token_requires_tls: bool,
     /// The file that contains the token.
     pub token_file: Option<PathBuf>,
     /// Each endpoint with the local addresses to listen on.
@@ -84,6 +87,10 @@ impl Forward {
         }
         errors.ok_or_record(forward.read_token());
         errors.ok_or_record_all("tls.", forward.select_transport(&layers.supplied_tls));
+        let requires_tls = forward.token_requires_tls || layers.profile_token_requires_tls;
+        if let Err(why) = forward.channel().check(requires_tls) {
+            errors.add(format!("url: {why}"));
+        }
         // TLS variables may be meant for other commands, but a flag or a key in the file is not.
         let mut settings = KEYS.effective_settings(&layers);
         let is_explicit = |row: &&Setting| {
@@ -135,12 +142,23 @@ impl Forward {
         format_host_port(&self.server.host, self.server.port)
     }
 
+    /// Returns how the token travels to the server.
+    pub fn channel(&self) -> Channel {
+        Channel::new(&self.server.host, self.secure, matches!(self.proxy, ProxyChoice::Via(..)))
+    }
+
+    fn set_token(&mut self, token: Option<Token>) {
+        self.token_requires_tls = token.as_ref().is_some_and(|token| token.requires_tls);
+        self.token = token.map(|token| token.text);
+    }
+
     fn read_token(&mut self) -> Result<(), String> {
         if let Some(file) = &self.token_file {
             if self.token.is_some() {
                 return Err("token-file: conflicts with token; set only one of them".into());
             }
-            self.token = Some(secret::read_client_token("token-file", file)?);
+            let token = secret::read_token("token-file", file, invite::TOKEN_TAG)?;
+            self.set_token(Some(token));
         }
         if self.token.as_ref().is_some_and(|token| !valid_target(token.as_bytes())) {
             let key = if self.token_file.is_some() { "token-file" } else { "token" };
@@ -185,6 +203,7 @@ impl Default for Forward {
             limits: Limits { handshake_timeout: Duration::from_secs(30), ..Limits::default() },
             server: Server { host: "localhost".into(), port: 8001, prefix: String::new() },
             token: None,
+            token_requires_tls: false,
             token_file: None,
             listeners: Vec::new(),
             dial_profile: None,
@@ -286,7 +305,7 @@ const SERVER: &[Key<Forward>] = &[
     ),
     key("token", "TOKEN", "")
         .help("Token to present to the server, or an invite")
-        .set(|f, text| secret::parse_token(text).map(|token| f.token = token)),
+        .set(|f, text| secret::parse_token(text).map(|token| f.set_token(token))),
     key("token-file", "FILE", "")
         .help("File that contains the token on a single line. The file is reloaded when it changes")
         .set(|f, text| set_file(&mut f.token_file, text)),

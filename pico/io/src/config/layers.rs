@@ -110,6 +110,8 @@ pub(super) struct Layers {
     pub(super) profile: Option<ProfileInUse>,
     /// Whether that profile has also supplied the token.
     pub(super) has_token_from_profile: bool,
+    /// Whether that token must not travel in plain text.
+    pub(super) profile_token_requires_tls: bool,
     /// The URL of the tenants' API, if a profile or an invite has supplied the server.
     pub(super) tenant_api: Option<String>,
     /// The TLS settings for the server from an invite or an embedding program.

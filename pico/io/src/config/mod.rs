@@ -37,10 +37,10 @@ pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use crate::sys::private::create as create_private;
 pub use agent::{
     AdminAddress, Folder, ListenerKind, PrivateLinks, parse_listener, parse_tcp_listener,
-    parse_udp_listener, read_token,
+    parse_udp_listener,
 };
 pub use agent::{Agent, PublicPort, TokenOrigin};
-pub(crate) use agent::{Renewal, SavedLogin};
+pub(crate) use agent::{Renewal, SavedLogin, read_token};
 #[cfg(all(unix, feature = "cli"))]
 pub use cluster::Cluster;
 pub use key::OUTPUT_FILE_KEYS;

@@ -84,6 +84,11 @@ impl Profile {
         self.proxy_url.as_ref().unwrap_or(&self.url)
     }
 
+    /// Returns whether the tokens must not travel in plain text, even to the profile's other URLs.
+    pub fn requires_tls(&self) -> bool {
+        self.url.starts_with("https:")
+    }
+
     /// Returns the URL of the tenants' API, if that is known to be a safe place for the token.
     pub fn tenant_api(&self) -> Option<String> {
         // A name other than the bare domain can select an endpoint, which would get the token.
@@ -93,7 +98,7 @@ impl Profile {
         } else {
             self.proxy_url().into()
         };
-        let is_downgrade = self.url.starts_with("https:") && !url.starts_with("https:");
+        let is_downgrade = self.requires_tls() && !url.starts_with("https:");
         (!is_downgrade).then(|| url + Self::TENANT_API)
     }
 }
@@ -261,11 +266,13 @@ impl<S> Keys<S> {
             errors.ok_or_record(check_fallback(prefix, &from, layers));
         }
         layers.tenant_api = profile.tenant_api();
+        let requires_tls = profile.requires_tls();
         let proxy_url = profile.proxy_url().to_owned();
         let url = if prefix == AGENT_PREFIX { profile.url } else { proxy_url.clone() };
         let token = profile.token.filter(|_| !layers.is_given(&format!("{prefix}token-file")));
         layers.has_token_from_profile =
             token.is_some() && !layers.is_given(&format!("{prefix}token"));
+        layers.profile_token_requires_tls = requires_tls && layers.has_token_from_profile;
         let root_cas = profile.root_cas.filter(|_| url.starts_with("https://"));
         let root_cas = root_cas.map(|file| file.display().to_string());
         for (key, text) in

@@ -12,6 +12,7 @@ use super::{EndpointOptions, Error, ErrorKind, Protocol};
 use crate::config::{self, AGENT_KEYS, Agent, FORWARD_KEYS, Refusal};
 use crate::driver::in_process::{Listener, Stream};
 use crate::driver::process;
+use crate::parse::channel::Channel;
 use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
 use crate::transport::tls::SuppliedTls;
@@ -97,7 +98,18 @@ impl Client {
             (None, Some(file)) if file.is_file() => Source::File(file),
             (None, _) => Source::Fixed,
         };
-        let tokens = TokenRefresher::new(source, agent.options.token.take().map(|token| token.0));
+        // Tunnels and connections present the same token.
+        let mut channel_to_server = agent.channel();
+        if let Some(url) = &tcp_server
+            && agent.channel_to(url) == Channel::Plain
+        {
+            channel_to_server = Channel::Plain;
+        }
+        if let Err(why) = channel_to_server.check(agent.token_requires_tls) {
+            return Err(Error::new(ErrorKind::Config, &format!("tcp_server: {why}")));
+        }
+        let token = agent.options.token.take().map(|token| token.0);
+        let tokens = TokenRefresher::new(source, channel_to_server, token);
         agent.options.can_refresh_token = tokens.is_renewable();
         let forward =
             Arc::new(LazyForwardConfig::new(forward_settings(&settings, tcp_server), tls));

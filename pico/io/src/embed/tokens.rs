@@ -4,6 +4,7 @@ use super::callback::{Callback, TokenFuture};
 use super::{Error, ErrorKind};
 use crate::auth;
 use crate::config::read_token;
+use crate::parse::channel::{Channel, Token};
 use crate::parse::invite;
 use crate::sys::clock::Clock;
 use pico_core::Instant;
@@ -25,6 +26,8 @@ pub(super) enum Source {
 #[derive(Default)]
 pub(super) struct TokenRefresher {
     source: Source,
+    /// How the tokens travel to the server.
+    channel: Channel,
     current: Option<String>,
     /// When the next renewal starts, if one is planned.
     next_renewal_at: Option<Instant>,
@@ -48,10 +51,11 @@ pub(super) enum RenewalStep {
 }
 
 impl TokenRefresher {
-    pub(super) fn new(source: Source, current: Option<String>) -> Self {
+    pub(super) fn new(source: Source, channel: Channel, current: Option<String>) -> Self {
         let next_renewal_at =
             matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
-        Self { source, current, next_renewal_at, min_interval: BACKOFF_MIN, ..Self::default() }
+        let min_interval = BACKOFF_MIN;
+        Self { source, channel, current, next_renewal_at, min_interval, ..Self::default() }
     }
 
     pub(super) fn current(&self) -> Option<&str> {
@@ -102,7 +106,7 @@ impl TokenRefresher {
         self.next_renewal_at.take_if(|due| *due <= now)?;
         match &self.source {
             Source::Fixed => None,
-            Source::File(file) => Some(RenewalStep::Finish(read_token(file))),
+            Source::File(file) => Some(RenewalStep::Finish(read_token(file, self.channel))),
             Source::Callback(callback) => {
                 self.renewal_deadline = Some(now + CALLBACK_TIMEOUT);
                 let is_soon = self.renewed_at.is_some_and(|at| now.since(at) <= BACKOFF_MAX * 2);
@@ -124,7 +128,7 @@ impl TokenRefresher {
     ) -> Result<bool, Error> {
         self.renewal_deadline = None;
         self.renewed_at = Some(now);
-        let mut result = result.and_then(|token| parse_token(&token));
+        let mut result = result.and_then(|token| parse_token(token, self.channel));
         if let Source::File(_) = self.source {
             self.next_renewal_at = Some(now + POLL_INTERVAL);
         } else {
@@ -145,9 +149,10 @@ impl TokenRefresher {
     }
 }
 
-fn parse_token(token: &str) -> Result<String, String> {
-    let invited = invite::extract_token(token, invite::TOKEN_TAG)?;
-    let token = invited.as_deref().unwrap_or(token).trim();
+fn parse_token(text: String, channel: Channel) -> Result<String, String> {
+    let invited = invite::extract_token(&text, invite::TOKEN_TAG)?;
+    let token = channel.admit(invited.unwrap_or(Token::bare(text)))?;
+    let token = token.trim();
     if token.is_empty() {
         return Err("the token is empty".into());
     }
@@ -180,7 +185,7 @@ mod tests {
 
     fn tokens() -> TokenRefresher {
         let callback = Callback::new(Box::new(|| Box::pin(std::future::pending())));
-        TokenRefresher::new(Source::Callback(callback), None)
+        TokenRefresher::new(Source::Callback(callback), Channel::Protected, None)
     }
 
     fn token(lifetime_s: u64) -> String {

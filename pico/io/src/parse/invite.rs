@@ -1,6 +1,7 @@
 //! The encoding of invites (`spec/profiles.md`), and their use in place of tokens. No error quotes
 //! its input.
 
+use super::channel::Token;
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::BASE32_NOPAD;
 use pico_core::head::valid_target;
@@ -78,9 +79,13 @@ impl Fields {
 
 /// Returns the token with the tag [`TOKEN_TAG`] or [`ADMIN_TOKEN_TAG`], if `text` contains an
 /// invite.
-pub(crate) fn extract_token(text: &str, tag: u8) -> Result<Option<String>, &'static str> {
-    let missing = if tag == ADMIN_TOKEN_TAG { NO_ADMIN_TOKEN } else { NO_TOKEN };
-    Fields::find(text)?.map(|fields| fields.text(tag).map(str::to_owned).ok_or(missing)).transpose()
+pub(crate) fn extract_token(text: &str, tag: u8) -> Result<Option<Token>, &'static str> {
+    let Some(fields) = Fields::find(text)? else { return Ok(None) };
+    let is_admin = tag == ADMIN_TOKEN_TAG;
+    let token = fields.text(tag).ok_or(if is_admin { NO_ADMIN_TOKEN } else { NO_TOKEN })?;
+    let is_https = |tag| fields.text(tag).is_some_and(|url| url.starts_with("https:"));
+    let requires_tls = is_https(URL_TAG) || is_admin && is_https(ADMIN_URL_TAG);
+    Ok(Some(Token { text: token.to_owned(), requires_tls }))
 }
 
 /// Returns all tokens, of which the admin token is the last, if `text` contains an invite.

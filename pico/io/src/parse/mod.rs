@@ -1,6 +1,7 @@
 //! Parsers for text that users write: YAML, addresses, keys and secrets.
 
 pub mod address;
+pub mod channel;
 pub mod cluster_keys;
 pub mod file_name;
 pub mod invite;

@@ -1,5 +1,6 @@
 //! Reads secrets from their own files, which keeps them out of the configuration.
 
+use super::channel::{Channel, Token};
 use super::{file_name, invite, text};
 use pico_core::gossip::Key;
 use pico_core::internal::management::is_credential;
@@ -35,35 +36,39 @@ fn only_line(name: &str, file: &Path, text: &str) -> Result<String, String> {
     }
 }
 
-/// Reads a file with the token of an agent or a client, or with an invite.
-pub fn read_client_token(name: &str, file: &Path) -> Result<String, String> {
-    read_token(name, file, invite::TOKEN_TAG)
+/// Reads a file with the token of an agent or a client, or with an invite. The token is for use on
+/// `channel`.
+pub fn read_client_token(name: &str, file: &Path, channel: Channel) -> Result<String, String> {
+    let token = read_token(name, file, invite::TOKEN_TAG)?;
+    channel.admit(token).map_err(|why| format!("{name}: {why}"))
 }
 
-/// Reads a file with an admin token, or with an invite that has one or a tenant's credential.
-pub fn read_admin_token(name: &str, file: &Path) -> Result<String, String> {
-    read_token(name, file, invite::ADMIN_TOKEN_TAG)
+/// Reads a file with an admin token, or with an invite that has one or a tenant's credential. The
+/// token is for use on `channel`.
+pub fn read_admin_token(name: &str, file: &Path, channel: Channel) -> Result<String, String> {
+    let token = read_token(name, file, invite::ADMIN_TOKEN_TAG)?;
+    channel.admit(token).map_err(|why| format!("{name}: {why}"))
 }
 
 /// Returns a configured token, or the token of an invite, or `None` for an empty text.
-pub(crate) fn parse_token(text: &str) -> Result<Option<String>, String> {
+pub(crate) fn parse_token(text: &str) -> Result<Option<Token>, String> {
     let from_invite = invite::extract_token(text, invite::TOKEN_TAG)?;
-    Ok(from_invite.or_else(|| (!text.is_empty()).then(|| text.into())))
+    Ok(from_invite.or_else(|| (!text.is_empty()).then(|| Token::bare(text.into()))))
 }
 
 /// Rejects a signing key given by mistake, so that the key is never sent to a server.
-fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
+pub(crate) fn read_token(name: &str, file: &Path, tag: u8) -> Result<Token, String> {
     let text = read_line_or_invite(name, file)?;
     let credential = || {
         invite::extract_token(&text, invite::TOKEN_TAG)
             .ok()?
-            .filter(|token| is_credential(token.as_bytes()))
+            .filter(|token| is_credential(token.text.as_bytes()))
     };
     let invited =
         invite::extract_token(&text, tag).or_else(|why| credential().map(Some).ok_or(why));
     let invited = invited.map_err(|why| format!("{name}: {}: {why}", file.display()))?;
-    let token = invited.unwrap_or(text);
-    if Key::parse(&token).is_ok() {
+    let token = invited.unwrap_or(Token::bare(text));
+    if Key::parse(&token.text).is_ok() {
         let file = file.display();
         let make = "create a token from it with pico token create";
         return Err(format!("{name}: {file} contains a signing key, not a token; {make}"));

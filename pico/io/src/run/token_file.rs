@@ -15,6 +15,7 @@ use std::time::Duration;
 pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<Option<Watcher>> {
     let Some(mut current) = agent.token().map(String::from) else { return Ok(None) };
     let file = agent.token_file.clone();
+    let channel = agent.channel();
     let mut end = Expiry::from_token(&current);
     end.warn_if_due(file.as_deref());
     let mut login =
@@ -24,7 +25,7 @@ pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<
     }
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
-        let found = file.as_ref().and_then(|file| read_token(file).ok());
+        let found = file.as_ref().and_then(|file| read_token(file, channel).ok());
         let found = found.or_else(|| login.as_mut()?.poll());
         if let Some(token) = found.filter(|found| *found != current) {
             mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));

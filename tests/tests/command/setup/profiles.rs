@@ -1,6 +1,9 @@
 //! `pico login`, the stored profiles, and their precedence.
 
 use super::{Machine, Run, setting};
+use pico_io::parse::invite::{
+    self, ADMIN_TOKEN_TAG, ADMIN_URL_TAG, PROXY_URL_TAG, TOKEN_TAG, URL_TAG,
+};
 use pico_sim::e2e::{Process, Runtime, Scripted};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,6 +16,7 @@ pico_sim::once!(
     flags_variables_and_files_override_the_profile,
     empty_value_does_not_silently_select_the_current_profile,
     profile_token_is_sent_only_to_the_profile_url,
+    token_of_an_https_invite_is_refused_for_plain_text_beyond_loopback,
     corrupt_or_newer_profile_is_an_error_only_when_used,
     settings_of_another_command_are_reported,
 );
@@ -174,6 +178,58 @@ fn profile_token_is_sent_only_to_the_profile_url(on: &'static Runtime) {
         let head = server.accept().next_head().text();
         assert_eq!(head.contains("hush"), server.address == own.address, "{arguments}: {head}");
     }
+}
+
+fn token_of_an_https_invite_is_refused_for_plain_text_beyond_loopback(on: &'static Runtime) {
+    let machine = Machine::new(on, "plain-text");
+    let encode = |url: &str| {
+        let plain = "http://pico.test";
+        let fields = [
+            (URL_TAG, url),
+            (TOKEN_TAG, "hush"),
+            (PROXY_URL_TAG, plain),
+            (ADMIN_URL_TAG, plain),
+            (ADMIN_TOKEN_TAG, "hush"),
+        ];
+        invite::encode(fields.into_iter().map(|(tag, text)| (tag, text.as_bytes()))).unwrap()
+    };
+    let https = encode("https://pico.test");
+    fs::write(machine.path("https"), &https).unwrap();
+    fs::write(machine.path("http"), encode("http://pico.test")).unwrap();
+    fs::write(machine.path("bare"), "hush").unwrap();
+    let refused = |arguments: &str| {
+        let error = machine.run(arguments).refused("plain text");
+        assert!(!error.contains("hush"), "{error}");
+    };
+    for arguments in [
+        "http 1 --connect.token-file https --connect.url http://pico.test",
+        "http 1 --connect.token-file https --connect.url ws://localhost.pico.test",
+        "http 1 --connect.token-file https --connect.url localhost:1 --connect.proxy-url http://a:1",
+        &format!("tcp 1 --connect.token {https} --connect.url pico.test:8002"),
+        "forward db 0 --token-file https",
+        &format!("forward db 0 --token {https} --url http://pico.test"),
+        "status nodes --token-file https --url http://pico.test",
+        "login --token-file https --url http://pico.test",
+    ] {
+        refused(arguments);
+    }
+    for (file, url) in [
+        ("https", "https://other.test"),
+        ("https", "http://localhost:8002"),
+        ("https", "[::1]:8002"),
+        ("http", "http://10.0.0.1"),
+        ("bare", "http://10.0.0.1"),
+    ] {
+        machine
+            .run(&format!("config show agent --connect.token-file {file} --connect.url {url}"))
+            .ok();
+        machine.run(&format!("config show forward --token-file {file} --url {url}")).ok();
+    }
+    // The invite's own plain URLs are no exception.
+    machine.run(&format!("login {https}")).ok();
+    machine.run("config show agent").ok();
+    refused("forward db 0");
+    refused("status nodes");
 }
 
 fn corrupt_or_newer_profile_is_an_error_only_when_used(on: &'static Runtime) {

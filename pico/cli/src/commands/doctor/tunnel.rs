@@ -16,6 +16,7 @@ use pico_io::driver::LogSink;
 use pico_io::http_client::Response;
 use pico_io::log::outage::{describe_outage, describe_rejection};
 use pico_io::parse::address::{format_host_port, split_url};
+use pico_io::parse::channel::Channel;
 use pico_io::run::Failure;
 use pico_io::run::agent::Plan;
 use pico_io::sys::platform::Platform;
@@ -47,10 +48,12 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         cx.path_diagnostics().explain_request_failure(server)
     })?;
     let profile = &cx.target.profile;
-    let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
     let mut headers = Vec::new();
     headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
     let origin = cx.public_origin().clone();
+    let channel = Channel::new(&origin.host, origin.uses_tls, false);
+    let token = profile.token.as_ref().filter(|_| channel.check(profile.requires_tls()).is_ok());
+    let bearer = token.map(|token| format!("Bearer {token}"));
     let mut response = cx.requester.get_root(&origin, &headers);
     for _ in 0..RETRIES {
         let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());

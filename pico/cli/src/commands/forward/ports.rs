@@ -88,11 +88,13 @@ pub(super) fn watch_token(
         return Ok(None);
     }
     let mailboxes = mailboxes.clone();
+    let channel = config.channel();
     let mut current = config.token.clone();
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
-        let found =
-            file.as_ref().and_then(|file| secret::read_client_token("token-file", file).ok());
+        let found = file
+            .as_ref()
+            .and_then(|file| secret::read_client_token("token-file", file, channel).ok());
         let found = found.or_else(|| login.as_mut()?.poll());
         if let Some(token) = found
             && current.as_ref() != Some(&token)

@@ -96,7 +96,7 @@ const SERVER: &[Key<Agent>] = &[
         }),
     key("connect.token", "TOKEN", "")
         .help("Token that the agent presents to the server, or an invite")
-        .set(|a, text| parse_token(text).map(|token| a.set_token(token))),
+        .set(|a, text| parse_token(text).map(|token| a.set_configured_token(token))),
     key("connect.token-file", "FILE", "")
         .help(
             "File that contains the token on a single line. The agent reloads the file when it \

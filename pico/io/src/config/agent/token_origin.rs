@@ -3,6 +3,7 @@
 use super::{Agent, read_token};
 use crate::auth::token::unverified_claims;
 use crate::config::{ProfileInUse, Profiles};
+use crate::parse::channel::Channel;
 use std::path::PathBuf;
 
 /// Where an agent's token comes from. It has no `Debug`, because the token is secret.
@@ -11,6 +12,7 @@ pub struct TokenOrigin {
     initial: Option<String>,
     file: Option<PathBuf>,
     login: Option<SavedLogin>,
+    channel: Channel,
 }
 
 /// The profile that has supplied the token of an agent or a forwarder.
@@ -39,6 +41,7 @@ impl Agent {
             initial: self.token().map(String::from),
             file: self.token_file.clone(),
             login: self.saved_login.clone(),
+            channel: self.channel(),
         }
     }
 }
@@ -52,7 +55,8 @@ impl TokenOrigin {
             Renewal::SameUser(token) => Some(token),
             Renewal::Foreign(_) => None,
         };
-        file.and_then(|file| read_token(file).ok()).or_else(renewed).or(self.initial.clone())
+        let from_file = file.and_then(|file| read_token(file, self.channel).ok());
+        from_file.or_else(renewed).or(self.initial.clone())
     }
 }
 
@@ -70,7 +74,8 @@ impl SavedLogin {
     pub(crate) fn read(&self) -> Option<Renewal> {
         let profile = Profiles::for_current_user().ok()?.load(&self.profile).ok()?;
         let url = if self.is_proxy_url { profile.proxy_url() } else { profile.url.as_str() };
-        let is_same_server = url == self.url;
+        let is_protected = Channel::of_url(url).check(profile.requires_tls()).is_ok();
+        let is_same_server = url == self.url && is_protected;
         let token = profile.token?;
         let is_same = is_same_server && self.user.is_some() && subject(&token) == self.user;
         Some(if is_same { Renewal::SameUser(token) } else { Renewal::Foreign(token) })
