@@ -19,7 +19,7 @@ macro_rules! held {
             /// The upper bound of each collection.
             pub const MOST: Self = Self { $($kind: $most,)* };
 
-            /// Returns each collection's name, as used in `spec/gossip.md`, and its size.
+            /// Returns each collection's name and its size.
             pub fn parts(&self) -> [(&'static str, usize); 17] {
                 [$((stringify!($kind), self.$kind),)*]
             }

@@ -1,4 +1,4 @@
-//! Verifies the tables in `spec/http.md` that list what the client and the service observe when an
+//! Verifies the tables in `aborts.txt` that list what the client and the service observe when an
 //! exchange is interrupted. Tests every event at every stage, with one node and with two.
 
 use super::server::At;
@@ -247,12 +247,12 @@ impl Scene {
 
 /// Checks the table whose first column is `heading` against the topology that `way` builds.
 fn hold(heading: &str, events: &[(&str, Event)], way: fn(fn(&mut NodeConfig)) -> Way) {
-    let page = table::page("http.md");
+    let page = include_str!("aborts.txt");
     let start = format!("| {heading} |");
     let columns = page.lines().find(|line| line.starts_with(&start)).expect("the table");
     let columns: Vec<_> = columns.split('|').map(str::trim).collect();
     assert!(columns[2..columns.len() - 1].iter().eq(events.iter().map(|(name, _)| name)));
-    let rows = table::rows(&page, heading);
+    let rows = table::rows(page, heading);
     let names: Vec<_> = rows.iter().map(|row| row[0].as_str()).collect();
     assert_eq!(names, POINTS.map(|(name, ..)| name));
     let no_drain_delay = |config: &mut NodeConfig| {
@@ -279,11 +279,11 @@ fn hold(heading: &str, events: &[(&str, Event)], way: fn(fn(&mut NodeConfig)) ->
 }
 
 #[test]
-fn aborts_at_every_phase_match_the_spec_table_on_one_node() {
+fn aborts_at_every_phase_match_the_table_on_one_node() {
     hold("point", &AT_ONE, Way::with);
 }
 
 #[test]
-fn aborts_at_every_phase_match_the_spec_table_across_two_nodes() {
+fn aborts_at_every_phase_match_the_table_across_two_nodes() {
     hold("over a link", &OVER_A_LINK, Way::over_a_link);
 }

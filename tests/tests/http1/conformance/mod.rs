@@ -1,5 +1,5 @@
 //! End-to-end tests of the RFC requirements for an intermediary, with the input split at every
-//! position, and of the tables in `spec/http.md`.
+//! position, and of interrupted exchanges.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Checks that the conformance table in `spec/http.md` covers every relevant RFC section.
+//! Checks that the table in `requirements.txt` covers every relevant RFC section.
 
 use pico_sim::table;
 use std::collections::BTreeSet;
@@ -68,8 +68,7 @@ const SECTIONS: [&str; 59] = [
 
 #[test]
 fn conformance_table_covers_every_rfc_section_for_intermediaries() {
-    let page = table::page("http.md");
-    let rows = table::rows(&page, "section");
+    let rows = table::rows(include_str!("requirements.txt"), "section");
     let there: BTreeSet<_> = rows.iter().flat_map(|row| row[0].split(", ")).collect();
     let missing: Vec<_> = SECTIONS.iter().filter(|section| !there.contains(**section)).collect();
     assert!(missing.is_empty(), "{missing:?}");
