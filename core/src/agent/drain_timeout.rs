@@ -1,4 +1,4 @@
-//! Limits how long a stopping tunnel without calls waits for a silent node (`spec/outages.md`).
+//! Limits how long a stopping tunnel without calls waits for a silent node.
 
 use super::calls::CallId;
 use super::liveness::STALL_TIMEOUT;

@@ -1,4 +1,4 @@
-//! Detects that a tunnel has stalled, long before its heartbeat times out (`spec/outages.md`).
+//! Detects that a tunnel has stalled, long before its heartbeat times out.
 
 use super::calls::CallId;
 use crate::basics::machine::Machine as _;

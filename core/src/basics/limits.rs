@@ -67,7 +67,7 @@ pub struct Limits {
     /// connection. The service then has the same amount of time to acknowledge the probe.
     pub silence_timeout: Duration,
     /// Maximum time to wait for a tunnel's peer to read more data. A value of 30 s or more can be
-    /// extended for an agent's TCP connections and WebSockets (`spec/outages.md`).
+    /// extended for an agent's TCP connections and WebSockets.
     pub tunnel_write_timeout: Duration,
     /// Maximum time that a client connection may be idle between requests.
     pub idle_timeout: Duration,

@@ -1,4 +1,4 @@
-//! Finds the server name (SNI) in the first bytes of a TLS connection (`spec/passthrough.md`).
+//! Finds the server name (SNI) in the first bytes of a TLS connection (`spec/tls.md`).
 //!
 //! The parser checks only the structure that leads to the name (RFC 8446, section 4.1.2). A TLS
 //! library would also reject the versions and algorithms that it does not support, although the

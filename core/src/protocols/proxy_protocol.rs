@@ -1,4 +1,4 @@
-//! The PROXY protocol, versions 1 and 2 (`spec/proxy-protocol.md`).
+//! The PROXY protocol, versions 1 and 2 (`spec/tls.md`).
 //!
 //! A proxy that forwards a TCP connection sends one header before the client's first byte, to pass
 //! on the addresses of the original connection.

@@ -1,4 +1,5 @@
-//! Invariant 41: a full table of UDP flows evicts in the order of `spec/udp.md`.
+//! Invariant 41: a full table of UDP flows evicts in the order that
+//! `core/src/protocols/udp/eviction.rs` describes.
 
 use super::Violation;
 use crate::kernel::{FlowDecision, ObservedFlow, SMALL_FLOW_TABLE};

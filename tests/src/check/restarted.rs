@@ -1,5 +1,5 @@
 //! Invariant 44: a single server restarts with a short pause, and a cluster holds requests after
-//! an outage of all nodes (`spec/restart.md`).
+//! an outage of all nodes.
 //!
 //! Invariant 11 requires that the requests from before the pause complete.
 

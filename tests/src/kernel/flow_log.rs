@@ -97,5 +97,5 @@ impl FlowLog {
     }
 }
 
-/// How long a client's datagrams can be dropped after its flow has failed (`spec/udp.md`).
+/// How long a client's datagrams can be dropped after its flow has failed.
 const COOLDOWN: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! Stalled tunnels, network changes, and sessions that outlive an outage (`spec/outages.md`).
+//! Stalled tunnels, network changes, and sessions that outlive an outage.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! End-to-end tests of the inbound PROXY protocol (`spec/proxy-protocol.md`).
+//! End-to-end tests of the inbound PROXY protocol (`spec/tls.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use super::tokens::Folder;

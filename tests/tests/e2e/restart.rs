@@ -1,4 +1,4 @@
-//! Tests of a single server's restart and of a cluster's outage (`spec/restart.md`).
+//! Tests of a single server's restart and of a cluster's outage.
 
 use pico_io::sys::clock::Clock;
 use pico_sim::e2e::{

@@ -1,4 +1,4 @@
-//! Nodes whose wall clocks differ (`spec/clocks.md`).
+//! Nodes whose wall clocks differ.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! A node keeps the data of stalled transfers within its memory budget (`spec/memory.md`).
+//! A node keeps the data of stalled transfers within its memory budget.
 
 use crate::server::http2::{frame, request};
 use crate::server::kit::{Agent, At, Rig, data};

@@ -1,4 +1,4 @@
-//! How a saturated worker sheds connections (`spec/limits.md`, "Workers").
+//! How a saturated worker sheds connections.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -52,7 +52,7 @@ pub struct Rule {
     /// Whether the password or login of a pattern leaves TCP and UDP endpoints alone. In the file and
     /// in older records it does not, because it may be all that closes their ports.
     pub(crate) http_only: bool,
-    /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
+    /// Whether TLS connections pass through to the service (`spec/tls.md`).
     #[doc(hidden)]
     pub passthrough: bool,
 }

@@ -1,4 +1,4 @@
-//! The memory budget of a process (`spec/memory.md`).
+//! The memory budget of a process.
 //!
 //! The budget tracks two quantities, in total and for each tenant:
 //!

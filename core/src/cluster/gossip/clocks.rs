@@ -1,4 +1,4 @@
-//! Reads the wall clocks of other members from their replies (`spec/clocks.md`).
+//! Reads the wall clocks of other members from their replies (`spec/gossip.md`).
 
 use super::machine::Machine;
 use super::member::Member;

@@ -277,6 +277,6 @@ impl Entry {
 
 /// Periods that are shorter than this, and follow each other within this time, count as flapping.
 const FLAP_THRESHOLD: Millis = 60_000;
-/// The clock skew that [`Log::ordered_timestamp`] covers. Closer clocks agree (`spec/clocks.md`),
+/// The clock skew that [`Log::ordered_timestamp`] covers. Closer clocks agree,
 /// and the upper limit keeps a clock that is far ahead from affecting the entries of other nodes.
 const CLOCK_SKEW_MAX: core::ops::Range<Millis> = 5_000..AHEAD_MAX;

@@ -1,5 +1,4 @@
-//! What a single server, or a cluster after an outage, knows from its previous run
-//! (`spec/restart.md#startup`).
+//! What a single server, or a cluster after an outage, knows from its previous run.
 
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;

@@ -1,4 +1,4 @@
-//! Compares the wall clocks of the cluster's nodes (`spec/clocks.md`).
+//! Compares the wall clocks of the cluster's nodes.
 
 use crate::access::auth::{Revocation, Revoked};
 use crate::basics::prelude::*;

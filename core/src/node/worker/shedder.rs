@@ -1,5 +1,5 @@
 //! Selects the peers that a worker asks to reconnect: to rebalance the cluster, or so that other
-//! workers take over the load of a saturated one (`spec/limits.md`, "Workers").
+//! workers take over the load of a saturated one.
 
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;

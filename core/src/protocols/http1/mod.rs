@@ -3,6 +3,14 @@
 //!
 //! A state machine converts between a byte stream and message parts. It buffers no more of a body
 //! than one read plus its outbox. The consumer of a body controls the flow by granting credit.
+//!
+//! A driver has these duties, so that no request runs twice and no truncated body appears complete:
+//!
+//! - Report a socket write before any data that was read afterwards.
+//! - If data is encrypted before the socket accepts it, [commit](crate::Outbox::commit) it at once.
+//! - Reset a connection (`SO_LINGER` 0) that is closed without having been finished. For a body
+//!   that ends at FIN, this is the only sign of truncation.
+//! - Report a socket error as `Lost`, not as `Eof`.
 
 mod body;
 pub mod client;

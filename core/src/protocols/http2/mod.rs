@@ -6,7 +6,7 @@
 //! HTTP version. HTTP/2 adds a stream ID to each part.
 //!
 //! A connection buffers at most one flow-control window of body data per stream, one incomplete
-//! header block, two HPACK tables, and its outbox. See `spec/http2.md` for the limits.
+//! header block, two HPACK tables, and its outbox.
 
 mod actions;
 mod budget;

@@ -1,4 +1,4 @@
-//! Receive window auto-tuning for request bodies (`spec/http2.md#flow-control`).
+//! Receive window auto-tuning for request bodies.
 //!
 //! The credit of a body's consumer is tuned for the next hop's round trip. A distant client needs
 //! a window for its own round trip, or each of the two windows keeps the other small.

@@ -1,4 +1,4 @@
-//! The TLS negotiation of PostgreSQL, which precedes the `ClientHello` (`spec/passthrough.md`).
+//! The TLS negotiation of PostgreSQL, which precedes the `ClientHello` (`spec/tls.md`).
 
 use crate::basics::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Holds the sessions of an agent's tunnel through a network outage (`spec/outages.md`).
+//! Holds the sessions of an agent's tunnel through a network outage (`spec/rpc.md`).
 //!
 //! A request can be retried on another tunnel, but a TCP connection or WebSocket cannot. At a
 //! timeout, a tunnel that carries such sessions is therefore *retired* instead of closed.

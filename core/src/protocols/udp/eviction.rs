@@ -1,4 +1,14 @@
-//! The order in which flows make room at a limit (`spec/udp.md`, "Eviction").
+//! The order in which flows make room at a limit.
+//!
+//! A flow is *unanswered* until the service replies, then *answered*, and *assured* once its client
+//! has sent a datagram after a reply. It is *idle* once it has been silent for twice as long as it
+//! had lasted before, within the bounds below. An assured flow is evicted only if it is idle:
+//!
+//! 1. First goes an idle unanswered flow of the group with the most unanswered flows.
+//! 2. Then goes the longest idle flow of the largest group that has an idle flow.
+//!
+//! During a flood, flows that are not assured need not be idle. Forged datagrams thus replace each
+//! other, and real clients get time for their first round trips.
 
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;

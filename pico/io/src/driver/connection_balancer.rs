@@ -1,4 +1,4 @@
-//! Decides which workers of a node accept connections (`spec/limits.md`, "Workers").
+//! Decides which workers of a node accept connections.
 //!
 //! If a client and its agent's tunnel are on different workers, each call wakes two threads, which
 //! costs as much as the rest of the call. A new connection also wakes every worker that is

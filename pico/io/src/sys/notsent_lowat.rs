@@ -5,7 +5,8 @@
 //! free, and expects the application to fill that third at once. With megabytes in flight, a socket
 //! with a small limit runs out of data to send. BBR then treats the sender as application-limited
 //! and never discovers the bandwidth of the path. The limit is therefore raised while much data is
-//! in flight.
+//! in flight. The price is that a tunnel whose throughput then drops below about 100 kB/s can be
+//! mistaken for lost, because its pings wait behind the unsent data.
 
 use pico_core::Instant;
 use socket2::Socket;

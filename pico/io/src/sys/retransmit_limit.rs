@@ -1,4 +1,4 @@
-//! Limits the interval between TCP retransmissions during an outage (`spec/outages.md`).
+//! Limits the interval between TCP retransmissions during an outage.
 //!
 //! TCP doubles the interval after each loss, so a connection can stay silent after an outage for as
 //! long as the outage lasted. `TCP_RTO_MAX_MS` ends the doubling. It needs Linux 6.15.

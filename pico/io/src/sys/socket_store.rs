@@ -1,5 +1,5 @@
 //! Passes listening sockets from one server process to the next, through the file descriptor store
-//! of systemd (`spec/restart.md#sockets`).
+//! of systemd.
 //!
 //! The kernel queues connections and datagrams while no process reads them, so a restart refuses
 //! none. The state is global because the inherited descriptors belong to the whole process. Without

@@ -189,7 +189,7 @@ def tidy(fields, without, join):
 
 
 def due(message, sender, reader):
-    """Return the message that must arrive according to spec/http.md and spec/http2.md."""
+    """Return the message that must arrive according to spec/http.md."""
     def options(head, name):
         return {word.strip().lower() for value in values(head, name) for word in value.split(",")}
 

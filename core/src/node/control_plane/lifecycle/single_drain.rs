@@ -1,4 +1,4 @@
-//! Decides when a single server closes its ports (`spec/restart.md#shutdown`).
+//! Decides when a single server closes its ports.
 //!
 //! No other node can take its clients, so they wait from the moment that the ports close until the
 //! next process has started. The server therefore keeps serving until the requests in flight are

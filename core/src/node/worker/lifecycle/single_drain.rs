@@ -1,4 +1,4 @@
-//! A worker's part in the shutdown of a single server (`spec/restart.md#shutdown`).
+//! A worker's part in the shutdown of a single server.
 
 use super::survey::{SILENCE, Survey};
 use crate::basics::prelude::*;

@@ -1,4 +1,4 @@
-//! Makes UDP flows give way at a worker's limits (`spec/udp.md`, "Eviction").
+//! Makes UDP flows give way at a worker's limits.
 
 use crate::access::quotas::{Claim, Owner};
 use crate::basics::id::ConnId;

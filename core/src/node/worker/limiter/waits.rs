@@ -1,4 +1,4 @@
-//! Timeouts for the connections and requests that wait for the control plane (`spec/limits.md`).
+//! Timeouts for the connections and requests that wait for the control plane.
 //!
 //! The control plane answers every message, but its thread can be stalled or far behind.
 

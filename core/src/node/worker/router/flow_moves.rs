@@ -1,5 +1,4 @@
-//! Looks for another route to the session of a UDP flow whose target is silent (`spec/udp.md`,
-//! "Silent routes").
+//! Looks for another route to the session of a UDP flow whose target is silent.
 //!
 //! Routes do not name agents, so the router asks the responsive tunnels in turn, with a
 //! [ping](super::pings). The flow ends only once one of them has led to the session.

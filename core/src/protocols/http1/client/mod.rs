@@ -1,9 +1,9 @@
 //! The client side of one HTTP/1 connection.
 //!
 //! The state machine handles one exchange (a request and its response) at a time. The next exchange
-//! can start after [`Action::Idle`]. Inputs that are invalid in the current state are ignored. See
-//! `spec/http.md` for the state table. A request can outlive a successful response: its body is
-//! sent until it ends or the connection closes.
+//! can start after [`Action::Idle`]. Inputs that are invalid in the current state are ignored. A
+//! request can outlive a successful response: its body is sent until it ends or the connection
+//! closes.
 //!
 //! The *parent* is the component that owns the state machine.
 

@@ -3,7 +3,7 @@
 //! The state machine handles one exchange (a request and its response) at a time. A pipelined
 //! request waits until the previous response has been sent. Inputs that are invalid in the current
 //! state are ignored, such as data before a response head, a second response, or anything after
-//! `Closed`. See `spec/http.md` for the state table.
+//! `Closed`.
 //!
 //! The *parent* is the component that owns the state machine.
 

@@ -1,4 +1,4 @@
-//! Checks the trust in the proxies in front of a node (`spec/proxy-protocol.md`).
+//! Checks the trust in the proxies in front of a node (`spec/tls.md`).
 
 use super::Server;
 use crate::config::ConfigErrors;

@@ -1,4 +1,4 @@
-//! The preface that selects TLS passthrough by server name (`spec/passthrough.md`).
+//! The preface that selects TLS passthrough by server name (`spec/tls.md`).
 
 use super::{ConnectionMetadata, Preface, Rejection, Transport, Verdict};
 use pico_core::endpoints::Rules;

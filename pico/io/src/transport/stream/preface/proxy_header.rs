@@ -1,4 +1,4 @@
-//! The preface that reads a PROXY protocol header (`spec/proxy-protocol.md`).
+//! The preface that reads a PROXY protocol header (`spec/tls.md`).
 
 use super::{ConnectionMetadata, Preface, Rejection, Verdict};
 use ipnet::IpNet;
