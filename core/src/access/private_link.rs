@@ -2,6 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
+use blake2::{Blake2s256, Digest as _};
 use data_encoding::BASE32_DNSSEC;
 use subtle::ConstantTimeEq as _;
 
@@ -9,7 +10,8 @@ use subtle::ConstantTimeEq as _;
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrivateLink {
     key: String,
-    cookie: String,
+    /// The secret from which the cookie of each host is derived.
+    cookie_secret: [u8; 16],
     expires: UnixTime,
 }
 
@@ -19,8 +21,8 @@ impl PrivateLink {
 
     /// Creates a link from bytes that must come from a cryptographic random number generator.
     pub fn new(random: &[u8; 32], expires: UnixTime) -> Self {
-        let (key, cookie) = random.split_at(16);
-        Self { key: BASE32_DNSSEC.encode(key), cookie: BASE32_DNSSEC.encode(cookie), expires }
+        let (key, secret) = random.split_last_chunk().expect("32 bytes are two halves of 16");
+        Self { key: BASE32_DNSSEC.encode(key), cookie_secret: *secret, expires }
     }
 
     /// Returns the path and query of the link, which contain its key.
@@ -51,12 +53,26 @@ impl PrivateLink {
         })
     }
 
-    pub(crate) fn matches_cookie(&self, value: &[u8]) -> bool {
-        self.cookie.as_bytes().ct_eq(value).into()
+    pub(crate) fn has_same_cookies(&self, other: &Self) -> bool {
+        self.cookie_secret == other.cookie_secret
     }
 
-    pub(crate) fn cookie(&self) -> &str {
-        &self.cookie
+    pub(crate) fn matches_cookie(&self, host: &[u8], value: &[u8]) -> bool {
+        self.cookie(host).as_bytes().ct_eq(value).into()
+    }
+
+    /// Returns the cookie for a host. A domain can pass to another owner, who then receives the
+    /// cookies that browsers have stored for it. These must not open the endpoint's other names.
+    pub(crate) fn cookie(&self, host: &[u8]) -> String {
+        // Browsers send a cookie to every port of its host.
+        let without_digits = host.iter().rposition(|byte| !byte.is_ascii_digit());
+        let name = without_digits.and_then(|last| host.get(..=last)?.strip_suffix(b":"));
+        let name = name.unwrap_or(host);
+        let name = name.strip_suffix(b".").unwrap_or(name);
+        // BLAKE2 resists length extension, so a secret prefix makes it a MAC.
+        let mut hash = Blake2s256::new_with_prefix(self.cookie_secret);
+        hash.update(name.to_ascii_lowercase());
+        BASE32_DNSSEC.encode(hash.finalize().split_at(16).0)
     }
 }
 

@@ -24,9 +24,9 @@ use std::time::Duration;
 const START: u64 = 1_000_000;
 const LIFETIME: u64 = 60;
 const KEY: &str = "00000000000000000000000000";
-const SECRET: &str = "vvvvvvvvvvvvvvvvvvvvvvvvvs";
+const SECRET: &str = "sjrs9al476fs658vlf4i1hj0kk";
 const LINK: &str = "/pico/v1/link?key=00000000000000000000000000";
-const COOKIE: &str = "Cookie: __Host-pico-link=vvvvvvvvvvvvvvvvvvvvvvvvvs";
+const COOKIE: &str = "Cookie: __Host-pico-link=sjrs9al476fs658vlf4i1hj0kk";
 const ANN: &str = "X-Pico-Identity: sub=1&email=ann%40example.com";
 const BOB: &str = "X-Pico-Identity: sub=2&group=support";
 const PREFLIGHT: [&str; 2] = ["Origin: https://b.test", "Access-Control-Request-Method: PUT"];
@@ -218,6 +218,22 @@ fn link_sets_a_cookie_that_admits_its_holder() {
     assert_eq!(site.ask("GET", LINK, &[http]).header("set-cookie"), cookie);
     assert_eq!(site.status("GET", &[http, &plain]), 200);
     assert_eq!(site.status("GET", &[&plain]), 403, "HTTPS needs the prefix");
+}
+
+#[test]
+fn cookie_is_valid_only_under_the_host_for_which_it_was_set() {
+    let mut site = Site::start(private());
+    let hosts = ["b.test", "10.0.0.1", "10.0.0.2", "[::1]", "[::2]"];
+    for host in hosts {
+        let opened = site.ask("GET", LINK, &[&format!("X-Forwarded-Host: {host}:8443")]);
+        let cookie = format!("Cookie: {}", opened.header("set-cookie").split(';').next().unwrap());
+        assert_eq!(site.status("GET", &[&cookie]), 403, "{host}");
+        for other in hosts {
+            let status = site.status("GET", &[&cookie, &format!("X-Forwarded-Host: {other}")]);
+            assert_eq!(status, if other == host { 200 } else { 403 }, "{host} {other}");
+        }
+    }
+    assert_eq!(site.status("GET", &[COOKIE, "X-Forwarded-Host: A.Test.:443"]), 200);
 }
 
 #[test]

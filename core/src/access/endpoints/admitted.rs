@@ -150,7 +150,7 @@ impl AdmittedRequest {
             }
             Authentication::Link(link) => {
                 let has_cookie = matches!(proof, Some(Proof::PrivateLink(opened))
-                    if link.matches_cookie(opened.cookie().as_bytes()));
+                    if link.has_same_cookies(opened));
                 let is_valid = has_cookie && link.seconds_left(cx.now).is_some();
                 if is_valid { Ok(()) } else { Err(Withdrawal::Visitor(Reason::Forbidden)) }
             }

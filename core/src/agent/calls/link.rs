@@ -25,10 +25,11 @@ pub enum PresentedSecret {
 pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecret {
     let name = if is_https(&head.fields) { SECURE_COOKIE_NAME } else { COOKIE_NAME };
     let pairs = head.fields.all("cookie").flat_map(|list| list.split(|byte| *byte == b';'));
+    let host = public_host(&head.fields);
     // A sibling host can add a cookie with the plain name, which must not lock the client out.
     let has_cookie = pairs
         .map(split_cookie_pair)
-        .any(|(key, value)| key == name.as_bytes() && link.matches_cookie(value));
+        .any(|(key, value)| key == name.as_bytes() && link.matches_cookie(host, value));
     head.fields.rewrite_values(|name, list| {
         rules::is(name, b"cookie").then(|| without_link_cookies(list))?
     });
@@ -113,6 +114,11 @@ fn split_cookie_pair(pair: &[u8]) -> (&[u8], &[u8]) {
     (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
 }
 
+/// Returns the host that the client has requested. The node replaces that of another endpoint.
+fn public_host(fields: &Fields) -> &[u8] {
+    fields.get("x-forwarded-host").or_else(|| fields.get("host")).unwrap_or_default()
+}
+
 fn is_https(fields: &Fields) -> bool {
     fields.get("x-forwarded-proto").is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
 }
@@ -134,7 +140,7 @@ fn is_same_origin(fields: &Fields) -> bool {
     if let Some(site) = fields.get("sec-fetch-site") {
         return site == b"same-origin" || site == b"none";
     }
-    let host = fields.get("x-forwarded-host").or_else(|| fields.get("host")).unwrap_or_default();
+    let host = public_host(fields);
     fields.all("origin").all(|origin| {
         // A proxy that the node does not trust can have terminated TLS.
         let plain = origin.strip_prefix(b"http://").filter(|_| !is_https(fields));
@@ -149,7 +155,7 @@ fn is_same_origin(fields: &Fields) -> bool {
 fn redirect_with_cookie(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
     let (name, secure) =
         if is_https(request) { (SECURE_COOKIE_NAME, "; Secure") } else { (COOKIE_NAME, "") };
-    let value = link.cookie();
+    let value = link.cookie(public_host(request));
     let cookie =
         format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Lax{secure}");
     let mut reply = local_response::plain_text(303, "");

@@ -10,7 +10,6 @@ use pico_core::internal::link::{PresentedSecret, strip_link_cookie_updates, take
 /// Checks that only the real secrets are accepted, and that they are removed once accepted.
 pub(super) fn request(data: &[u8]) {
     let mut choices = Choices::new(data);
-    // Both secrets of this link are zeros, so that the fuzzer can also guess them.
     let link = PrivateLink::new(&[0; 32], UnixTime::from_unix(1));
     let mut fields = Fields::new();
     for _ in 0..choices.below(4) {
@@ -22,15 +21,17 @@ pub(super) fn request(data: &[u8]) {
     }
     let target = text(&mut choices);
     let target = if valid_target(&target) { &target[..] } else { b"/" };
-    let has_secret = |text: &[u8]| text.windows(SECRET.len()).any(|it| it == SECRET.as_bytes());
+    let contains = |text: &[u8], secret: &str| {
+        text.windows(secret.len()).any(|window| window == secret.as_bytes())
+    };
     let mut head = RequestHead::new(Method::GET, target, fields.clone());
     match take_secrets(&link, &mut head) {
         PresentedSecret::Key(is_right) => {
-            assert!(!is_right || has_secret(target));
+            assert!(!is_right || contains(target, KEY));
             assert_eq!(head.target(), b"/pico/v1/link");
         }
         PresentedSecret::Cookie(is_right) => {
-            assert!(!is_right || fields.all("cookie").any(has_secret));
+            assert!(!is_right || fields.all("cookie").any(|list| contains(list, COOKIE)));
             assert_eq!(head.target(), target);
         }
     }
@@ -43,8 +44,19 @@ pub(super) fn request(data: &[u8]) {
 
 /// Joins parts of links and cookies with arbitrary bytes.
 fn text(choices: &mut Choices<'_>) -> Vec<u8> {
-    let parts =
-        ["/pico/v1/link", "?", "key=", "&", "__Host-", "pico-link", "=", "; ", "https", SECRET];
+    let parts = [
+        "/pico/v1/link",
+        "?",
+        "key=",
+        "&",
+        "__Host-",
+        "pico-link",
+        "=",
+        "; ",
+        "https",
+        KEY,
+        COOKIE,
+    ];
     let mut text = Vec::new();
     for _ in 0..choices.below(10) {
         let part = choices.pick(&parts).as_bytes();
@@ -53,4 +65,6 @@ fn text(choices: &mut Choices<'_>) -> Vec<u8> {
     text
 }
 
-const SECRET: &str = "00000000000000000000000000";
+const KEY: &str = "00000000000000000000000000";
+/// The cookie of a request without a host.
+const COOKIE: &str = "cpi804cmcv109d8vo23j1j4ln8";
