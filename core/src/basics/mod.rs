@@ -2,6 +2,7 @@
 //!
 //! A module belongs here if it depends on no protocol and any other layer may use it.
 
+pub(crate) mod address;
 pub(crate) mod backlog;
 pub(crate) mod backoff;
 pub(crate) mod counters;

@@ -25,6 +25,7 @@ mod effective_access;
 mod error_pages;
 mod eviction;
 mod fairness;
+mod forwarded;
 mod gossip_sync;
 mod headers;
 mod health;

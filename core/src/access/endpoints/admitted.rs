@@ -3,6 +3,7 @@
 //! Nodes and agents share this decision. Repeating the admission instead would charge rate limits,
 //! compute password hashes, and need the credentials that were removed from the request.
 
+use super::forwarded::ForwardedAddresses;
 use super::users::PresentedPassword;
 use super::{Authentication, EffectiveRule, Violation};
 use crate::access::login::Identity;
@@ -19,6 +20,7 @@ use http::Method;
 pub(crate) struct AdmittedRequest {
     /// The client's address, if it is known.
     client: Option<IpAddr>,
+    pub(crate) forwarded: ForwardedAddresses,
     /// The method and the path. TCP connections and UDP flows have neither.
     http: Option<(Method, Path)>,
     pub(crate) proof: Option<Box<Proof>>,
@@ -84,6 +86,7 @@ impl AdmittedRequest {
     pub(crate) fn new(head: &RequestHead, is_tcp: bool, client: Option<IpAddr>) -> Self {
         Self {
             client,
+            forwarded: ForwardedAddresses::default(),
             http: (!is_tcp).then(|| (head.method.clone(), Path::new(head.target()))),
             proof: None,
             needs_declaration: false,
@@ -109,6 +112,7 @@ impl AdmittedRequest {
         }
         let Some(rule) = rule else { return cx.check_token() };
         rule.check_client_address(self.client)?;
+        rule.check_forwarded_addresses(&self.forwarded)?;
         if let Some(head) = head {
             if let Some(Proof::Preflight(announced)) = self.proof.as_deref()
                 && rule.admits_preflight(&head)

@@ -1,6 +1,7 @@
 //! The combination of all rules that apply to one endpoint (`spec/access.md`).
 
 use super::audience::{Audience, Condition, Requirement, Scope, Source};
+use super::forwarded::ForwardedAddresses;
 use super::networks::{NOBODY, NetworkSet};
 use super::rule::Inheritance;
 use super::{Authentication, EndpointPattern, Rule, RuleRejection};
@@ -275,6 +276,19 @@ impl<'a> EffectiveRule<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Checks the addresses that an untrusted proxy has forwarded.
+    pub(crate) fn check_forwarded_addresses(
+        &self,
+        forwarded: &ForwardedAddresses,
+    ) -> Result<(), Box<Violation>> {
+        match self.allowlist_layers().find(|layer| !layer.rule.allows_forwarded(forwarded)) {
+            Some(layer) => {
+                Err(Violation::new(layer.rule, "networks", (Reason::Forbidden, None)).into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Checks the path of a request, and then `method`, which is `None` for an exempt preflight.

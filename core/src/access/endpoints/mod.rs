@@ -4,6 +4,7 @@ pub(crate) mod admitted;
 pub(crate) mod audience;
 pub(crate) mod digest;
 pub(crate) mod effective;
+pub(crate) mod forwarded;
 pub(crate) mod hashes;
 pub(crate) mod index;
 pub(crate) mod keys;

@@ -1,6 +1,7 @@
 //! An access rule, in the form that nodes and agents enforce (`spec/access.md`).
 
 use super::audience::is_allowlist;
+use super::forwarded::ForwardedAddresses;
 use super::networks::{NetworkSet, allowlist_contains};
 use super::preflight::is_preflight;
 use super::protected_paths::ProtectedPaths;
@@ -124,6 +125,14 @@ impl Rule {
         } else {
             Err((Reason::Forbidden, None))
         }
+    }
+
+    /// Returns whether the allowlist admits all addresses that an untrusted proxy has forwarded.
+    /// `shared-cache` states that the listed proxies may serve anybody.
+    pub(crate) fn allows_forwarded(&self, forwarded: &ForwardedAddresses) -> bool {
+        let is_listed = |address| allowlist_contains(&self.networks, address);
+        forwarded.iter().all(|address| address.is_some_and(is_listed))
+            || !self.has_private_allowlist()
     }
 
     pub(crate) fn denies_address(&self, client: Option<IpAddr>) -> bool {

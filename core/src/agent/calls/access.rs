@@ -2,6 +2,7 @@
 
 use super::link::{self, PresentedSecret};
 use crate::access::endpoints::admitted::Proof;
+use crate::access::endpoints::forwarded::ForwardedAddresses;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::users::PresentedPassword;
@@ -45,7 +46,11 @@ impl Denial {
         let key = match self {
             Self::Rule((Reason::Forbidden, _)) => {
                 let client = client_ip(&head.fields);
-                rule.check_client_address(client).err()?;
+                if rule.check_client_address(client).is_ok()
+                    && rule.allows_forwarded(&ForwardedAddresses::from_node(&head.fields))
+                {
+                    return None;
+                }
                 rule.address_key(client)
             }
             Self::Rule((Reason::NotFound, _)) => "paths",
@@ -98,6 +103,9 @@ pub(super) fn admit(
     let client = client_ip(&head.fields);
     if !is_unprotected || rule.denies_address(client) {
         rule.check_client_address(client)?;
+    }
+    if !is_unprotected && !rule.allows_forwarded(&ForwardedAddresses::from_node(&head.fields)) {
+        return Err((Reason::Forbidden, None).into());
     }
     let is_public = is_unprotected || rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.

@@ -6,6 +6,7 @@ use super::{
     Call, CallId, MismatchDetector, PrefixRewrite, Request, access, capture_start, heads, link,
 };
 use crate::access::endpoints::admitted::AdmittedRequest;
+use crate::access::endpoints::forwarded::ForwardedAddresses;
 use crate::access::endpoints::passwords::{CheckStatus, PasswordCheck};
 use crate::access::endpoints::{RuleRejection, basic_challenge};
 use crate::access::login::wire;
@@ -66,6 +67,7 @@ impl CallContext<'_> {
         let routed = selected.map_err(|why| Denial::Rule((why, None)));
         let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));
         let mut admitted = AdmittedRequest::new(&head, is_tcp, access::client_ip(&head.fields));
+        admitted.forwarded = ForwardedAddresses::from_node(&head.fields);
         admitted.needs_declaration = needs_declaration;
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
         let route =

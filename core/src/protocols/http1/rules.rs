@@ -206,6 +206,10 @@ pub(crate) const CONNECTION_ID_HEADER: &str = "x-pico-connection";
 /// client's address.
 pub(crate) const CLIENT_IP_HEADER: &str = "x-pico-client";
 
+/// The internal header that passes to the agent the addresses for which a local proxy that is not
+/// trusted claims to act.
+pub(crate) const FORWARDED_HEADER: &str = "x-pico-forwarded";
+
 /// The header in which a client sends credentials for Pico, if `Authorization` is for the service.
 /// A node passes it to the agent if it has a password that is not for the node.
 pub(crate) const PICO_AUTHORIZATION_HEADER: &str = "x-pico-authorization";
@@ -245,6 +249,7 @@ pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
     [
         CONNECTION_ID_HEADER,
         CLIENT_IP_HEADER,
+        FORWARDED_HEADER,
         PICO_AUTHORIZATION_HEADER,
         ADDRESSES_HEADER,
         USER_HEADER,

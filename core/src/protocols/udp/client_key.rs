@@ -1,5 +1,6 @@
 //! How an agent recognizes the client of an earlier flow (`spec/udp.md`, "Sessions").
 
+use crate::basics::address::is_local;
 use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::ENTRY_HEADER;
@@ -33,23 +34,10 @@ impl ClientKey {
     }
 
     /// Names the entry node in a request, if a client of another node can have the same addresses.
-    /// `node` is the gossip address.
+    /// That happens behind a relay on each host, such as Docker's proxy. `node` is the gossip address.
     pub(crate) fn write_entry(fields: &mut Fields, source: IpAddr, node: IpAddr) {
         if is_local(source) {
             fields.push(ENTRY_HEADER.as_bytes(), node.to_string().as_bytes());
         }
-    }
-}
-
-/// Returns whether an address can stand for different clients at different nodes. That happens
-/// behind a relay on each host, such as Docker's proxy.
-fn is_local(source: IpAddr) -> bool {
-    match source.to_canonical() {
-        IpAddr::V4(ip) => {
-            // The shared address space of RFC 6598.
-            let is_shared = matches!(ip.octets(), [100, 64..128, ..]);
-            ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared
-        }
-        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback() || ip.is_unicast_link_local(),
     }
 }

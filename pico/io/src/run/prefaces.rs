@@ -6,7 +6,7 @@ use crate::transport::stream::preface::{
     RemoteClientHeader,
 };
 use pico_core::host::Port;
-use pico_core::node::{NodeConfig, Trial};
+use pico_core::node::NodeConfig;
 use pico_core::routing::EndpointId;
 use std::sync::Arc;
 
@@ -33,11 +33,12 @@ pub fn install(
             transports = transports.with_preface(port, header(name), connections);
         }
     }
-    let is_trial = config.trial == Trial::IfUnconfigured && config.is_trial();
+    // The address to which a client has connected tells whether it is on the node's machine.
+    let has_many_addresses = config.proxy_address.is_none_or(|at| at.ip().is_unspecified());
     if proxy_protocol.from_local_balancer && !proxy_protocol.proxy {
         transports =
             transports.with_preface(Port::Proxy, Arc::new(RemoteClientHeader), connections);
-    } else if is_trial {
+    } else if has_many_addresses && !proxy_protocol.proxy {
         transports = transports.with_preface(Port::Proxy, Arc::new(LocalAddress), connections);
     }
     if config.local_agent_ports.contains(&Port::Upstream) && !proxy_protocol.upstream {

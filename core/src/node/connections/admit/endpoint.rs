@@ -2,9 +2,11 @@
 //! order.
 
 use super::{Admission, ConnectMethod};
+use crate::access::endpoints::forwarded::ForwardedAddresses;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::{EffectiveRule, RuleRejection, Violation};
 use crate::access::quotas::{Limit, Quota};
+use crate::basics::address::is_local;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::challenges::Verdict;
@@ -139,16 +141,26 @@ impl Admission {
         }
     }
 
-    /// Checks the address of the client that has sent `head` through `peer`.
-    pub(in crate::node) fn check_client_address(
+    /// Returns the addresses for which `client` forwards a request, if it is on the node's machine
+    /// or in a private network. The request came from `peer` to the address `local`.
+    #[inline]
+    pub(in crate::node) fn forwarded_addresses(
         &self,
-        rule: Option<&EffectiveRule<'_>>,
         head: &RequestHead,
+        client: Option<IpAddr>,
         peer: IpAddr,
-    ) -> Result<(), Refusal> {
-        let Some(rule) = rule else { return Ok(()) };
-        let client = self.proxies().client_address(peer, &head.fields);
-        rule.check_client_address(client).map_err(Refusal::ByList)
+        local: Option<SocketAddr>,
+    ) -> ForwardedAddresses {
+        let is_near = |client: &IpAddr| {
+            is_local(*client) || local.is_some_and(|local| local.ip().to_canonical() == *client)
+        };
+        match client.filter(is_near) {
+            Some(client) if self.proxies().is_trusted_proxy(peer) => {
+                ForwardedAddresses::from_trusted_proxy(&head.fields, client)
+            }
+            Some(_) => ForwardedAddresses::from_peer(&head.fields),
+            None => ForwardedAddresses::default(),
+        }
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no

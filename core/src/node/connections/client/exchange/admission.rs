@@ -139,7 +139,13 @@ impl Exchange {
         let rule = admission.rule(endpoint, is_tcp);
         let rule = if is_tcp { rule } else { rule.map(|rule| rule.for_path(head)) };
         let rule = rule.as_ref();
-        admission.check_client_address(rule, head, client.peer.ip())?;
+        let address = admission.proxies().client_address(client.peer.ip(), &head.fields);
+        let forwarded =
+            admission.forwarded_addresses(head, address, client.peer.ip(), client.local_addr);
+        if let Some(rule) = rule {
+            rule.check_client_address(address).map_err(Refusal::ByList)?;
+            rule.check_forwarded_addresses(&forwarded).map_err(Refusal::ByList)?;
+        }
         login::intercept_login_path(login_route)?;
         check_path_and_method(rule, head, is_tcp)?;
         self.request.has_trial_grant =
@@ -148,15 +154,16 @@ impl Exchange {
         self.request.is_checked = self.request.has_trial_grant
             || admission.is_checked_by_way(rule, self.request.connect_method)
             || rule.is_some_and(|rule| rule.grants((!is_tcp).then_some(head)));
+        let passes_for_all_clients = forwarded.is_empty()
+            && rule.is_some_and(EffectiveRule::has_allowlist)
+            && admission.is_from_untrusted_proxy(head, client.peer.ip());
         if let Some(call) = &mut self.request.call {
-            let address = client.admission.proxies().client_address(client.peer.ip(), &head.fields);
             let mut admitted = AdmittedRequest::new(head, is_tcp, address);
             admitted.needs_declaration = !self.request.is_checked;
+            admitted.forwarded = forwarded;
             call.admitted = Some(admitted);
         }
-        if rule.is_some_and(EffectiveRule::has_allowlist)
-            && admission.is_from_untrusted_proxy(head, client.peer.ip())
-        {
+        if passes_for_all_clients {
             let proxy = client.peer.ip().to_canonical();
             client.actions.push_back(Action::UntrustedProxy(Box::new((endpoint.clone(), proxy))));
         }

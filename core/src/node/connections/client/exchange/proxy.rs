@@ -56,6 +56,9 @@ impl Exchange {
                     head.fields
                         .push(rules::USER_HEADER.as_bytes(), access.user_digest().as_bytes());
                 }
+                if let Some(admitted) = &call.admitted {
+                    admitted.forwarded.write(&mut head.fields);
+                }
                 checked::mark(&mut head.fields, *is_checked);
                 let key = RouteKey { protocol: Protocol::from_request(&head), id: endpoint };
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
@@ -85,6 +88,9 @@ impl Exchange {
             let public = client.config.public_url.as_ref();
             let own_hosts = OwnHosts { endpoint: &endpoint, hosts, public };
             own_hosts.replace_foreign_hosts(&mut head.fields, &client.config.acme_domains);
+        }
+        if let Some(admitted) = &call.admitted {
+            admitted.forwarded.write(&mut head.fields);
         }
         if client.uses_connection_auth {
             let connection = forward::generate_request_id(!client.request_id_salt);
