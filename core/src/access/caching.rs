@@ -21,6 +21,14 @@ pub(crate) fn disable_shared_caching(head: &mut ResponseHead) {
     fields.set(b"Cache-Control", &value);
 }
 
+/// Forbids every cache to store a final response, including those that ignore `Vary`.
+pub(crate) fn disable_caching(head: &mut ResponseHead) {
+    if !head.status.is_informational() {
+        head.fields.retain(|name, _| !overrides_cache_control(name));
+        head.fields.set(b"Cache-Control", b"private, no-store");
+    }
+}
+
 /// Returns whether some cache prefers this header, such as `CDN-Cache-Control` (RFC 9213).
 fn overrides_cache_control(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"surrogate-control")

@@ -56,6 +56,11 @@ impl<V> SharedMap<V> {
         shards.flat_map(|shard| items(Some(shard))).map(|(key, value)| (&**key, &**value))
     }
 
+    /// Returns whether `other` is a clone of this map, and neither has changed since.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        self.root.as_ref().map(Arc::as_ptr) == other.root.as_ref().map(Arc::as_ptr)
+    }
+
     /// Returns the keys that were added, changed or removed since the clone `before` was made. The
     /// cost depends on the number of changes.
     pub fn changes_since<'a>(&'a self, before: &'a Self) -> Vec<&'a str> {

@@ -90,7 +90,8 @@ pub(crate) fn endpoint_by_header(fields: &Fields) -> Option<Result<EndpointId, R
 }
 
 /// Returns the endpoint that the request's host selects: by a custom domain, by the labels before
-/// the domain of `public`, or else by the first label.
+/// the domain of `public`, or else by the first label. With `public`, only the first label of one of
+/// the server's names counts.
 pub(crate) fn endpoint_by_host(
     hosts: &Hosts,
     public: Option<&PublicUrl>,
@@ -114,6 +115,11 @@ pub(crate) fn endpoint_by_name(
     }
     if hosts.is_too_deep_for_wildcard(host) {
         return Err(Reason::InvalidEndpoint);
+    }
+    // A name that still leads here, such as a removed custom domain, must not go to whoever
+    // registers its first label.
+    if public.is_some() && !hosts.is_server_name(host) {
+        return Err(Reason::MissingEndpoint);
     }
     let dot = name.iter().position(|b| *b == b'.').ok_or(Reason::MissingEndpoint)?;
     core::str::from_utf8(name).map_err(|_| Reason::InvalidEndpoint)?;

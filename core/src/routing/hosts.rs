@@ -26,13 +26,15 @@ pub(crate) struct ManagedHosts {
     pub(crate) server_names: ServerNames,
 }
 
-/// The server's own names, which no managed wildcard captures.
+/// The server's own names.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct ServerNames {
     /// The domain of `proxy.public-url`, in lowercase.
     pub(crate) public_domain: Option<Arc<str>>,
     /// The names and wildcards in `acme.domains`.
     pub(crate) acme_domains: Arc<[String]>,
+    /// The wildcards in the certificate files of the proxy port, in lowercase.
+    pub(crate) certificate_wildcards: Arc<[String]>,
 }
 
 /// The custom domains in the endpoints file.
@@ -181,10 +183,17 @@ impl Hosts {
             return false;
         };
         let parent = name.split_once('.').map(|(_, parent)| parent);
-        let is_own = |own: &String| *own == name || own.strip_prefix("*.") == parent;
         let mut above = core::iter::successors(parent, |domain| Some(domain.split_once('.')?.1));
         above.any(|domain| wildcards.get(domain).is_some())
-            && !server.acme_domains.iter().any(is_own)
+            && !server.acme_domains.iter().any(|own| covers(own, &name))
+    }
+
+    /// Returns whether a host is the server's even if it lies outside the public domain.
+    pub(super) fn is_server_name(&self, host: &[u8]) -> bool {
+        let Some(name) = normalize(host) else { return false };
+        let ServerNames { acme_domains, certificate_wildcards, .. } = &self.managed.server_names;
+        let mut own_names = acme_domains.iter().chain(certificate_wildcards.iter());
+        name.ends_with(".localhost") || own_names.any(|own| covers(own, &name))
     }
 
     /// Returns the file's endpoint for a lowercase name. An exact match takes precedence, followed
@@ -210,11 +219,19 @@ impl ManagedHosts {
     fn by_wildcard(&self, name: &str) -> Option<&EndpointId> {
         let (label, parent) = name.split_once('.')?;
         let endpoint = self.wildcards.get(parent).filter(|_| !label.is_empty())?;
-        let ServerNames { public_domain, acme_domains } = &self.server_names;
+        let ServerNames { public_domain, acme_domains, .. } = &self.server_names;
         let is_public = public_domain
             .as_deref()
             .is_some_and(|public_domain| [name, parent].contains(&public_domain));
         (!is_public && acme_domains.iter().all(|own| own != name)).then_some(endpoint)
+    }
+}
+
+/// Returns whether a certificate for `pattern` is valid for `name`. A wildcard matches one label.
+fn covers(pattern: &str, name: &str) -> bool {
+    match pattern.strip_prefix("*.") {
+        Some(domain) => name.split_once('.').is_some_and(|(_, parent)| parent == domain),
+        None => pattern == name,
     }
 }
 

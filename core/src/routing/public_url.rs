@@ -39,9 +39,14 @@ impl PublicUrl {
 
     /// Returns the origin of `host` with this scheme and port, as a browser writes it.
     pub(crate) fn origin(&self, host: &str) -> String {
+        format!("{}{host}{}", self.scheme, self.explicit_port())
+    }
+
+    /// Returns the port with its leading colon, or nothing if it is the scheme's default.
+    pub(super) fn explicit_port(&self) -> &str {
         let is_default =
             matches!((&*self.scheme, &*self.port), ("https://", ":443") | ("http://", ":80"));
-        format!("{}{host}{}", self.scheme, if is_default { "" } else { &self.port })
+        if is_default { "" } else { &self.port }
     }
 
     /// Returns the domain without `*.`.

@@ -8,6 +8,7 @@ use super::target_table::TargetTable;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
+use crate::basics::shared_map::SharedMap;
 use core::ops::Bound;
 
 /// The target of a call: a local tunnel or another node.
@@ -131,6 +132,9 @@ pub struct Routes {
     pub(super) responsive: TargetTable,
     /// The distance of the nearest agent behind each target, unless that agent is near its node.
     pub(super) agent_distances: TargetTable,
+    /// The endpoints that have had a tunnel, according to the history. Only a node without a public
+    /// URL needs them.
+    pub(crate) served: SharedMap<()>,
 }
 
 impl Routes {
@@ -144,15 +148,18 @@ impl Routes {
             available: TargetTable::default(),
             responsive: TargetTable::default(),
             agent_distances: TargetTable::default(),
+            served: SharedMap::default(),
         }
     }
 
     /// Returns the upstreams of an endpoint, or an empty slice if the endpoint is not in the table.
     pub fn upstreams(&self, key: &RouteKey) -> &[Upstream] {
-        let (group, shard) = shard_of(&key.encode());
-        let shard = self.groups.get(group).and_then(|group| group.get(shard));
-        let upstreams = shard.expect("group and shard indexes are less than FAN").get(key);
-        upstreams.map_or(&[], |upstreams| upstreams)
+        self.shard(key.id.as_str()).get(key).map_or(&[], |upstreams| upstreams)
+    }
+
+    /// Returns whether an endpoint has an upstream for any protocol, or has had one.
+    pub(crate) fn is_known(&self, id: &str) -> bool {
+        self.served.get(id).is_some() || self.shard(id).keys().any(|key| key.id.as_str() == id)
     }
 
     /// Iterates over all endpoints and their upstreams. The order is deterministic, but not sorted.
@@ -212,7 +219,7 @@ impl Routes {
         let others = self.upstreams(key).iter().copied().filter(|held| held.place != target);
         let upstreams: Arc<[_]> =
             others.chain(weight.map(|weight| Upstream { place: target, weight })).collect();
-        let (group, shard) = shard_of(&key.encode());
+        let (group, shard) = shard_of(key.id.as_str());
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
@@ -223,6 +230,12 @@ impl Routes {
             shard.insert(key.clone(), upstreams);
         }
         self.endpoint_count += shard.len();
+    }
+
+    fn shard(&self, id: &str) -> &Shard {
+        let (group, shard) = shard_of(id);
+        let shard = self.groups.get(group).and_then(|group| group.get(shard));
+        shard.expect("group and shard indexes are less than FAN")
     }
 
     fn shards(&self) -> impl Iterator<Item = &Arc<Shard>> {
@@ -236,10 +249,10 @@ impl Default for Routes {
     }
 }
 
-/// Returns the index of an encoded key's group, and of its shard within that group.
-fn shard_of(encoded: &EndpointId) -> (usize, usize) {
+/// Returns the index of an endpoint's group, and of its shard within that group.
+fn shard_of(id: &str) -> (usize, usize) {
     let fan = u64::try_from(FAN_OUT).expect("FAN fits in u64");
-    let hash = fnv1a(encoded.as_str().as_bytes());
+    let hash = fnv1a(id.as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");
     (below(hash / fan), below(hash))
 }

@@ -1,6 +1,7 @@
 //! Access control in a run: gives the nodes their endpoint rules, quotas and prefaces, replaces the
 //! rules at run time, and determines which refusals they permit.
 
+use super::boot::NAME;
 use super::{Run, at};
 use crate::actors::{Outcome, Record};
 use crate::case::{Fault, Kind, Member, Role, TcpWay};
@@ -15,6 +16,7 @@ use pico_core::internal::passwords::PasswordResult;
 use pico_core::internal::server::ToWorker;
 use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::quotas::Quotas;
+use pico_core::routing::PublicUrl;
 use pico_core::{Instant, Rng, Seed};
 use pico_io::run::prefaces;
 use pico_io::transport::stream::preface::{Passthrough, ProxyProtocol};
@@ -89,7 +91,8 @@ impl Run {
             config.trusted_proxies = clients.map(|client| client.ip().into()).collect();
         }
         if shape.has_login() {
-            config.public_url = config.public_url.take().or_else(crate::login::public_url);
+            let public_url = PublicUrl::parse(&format!("https://*.{NAME}"));
+            config.public_url = config.public_url.take().or(public_url);
             config.login = Some(Arc::new(crate::login::settings()));
         }
     }

@@ -110,9 +110,8 @@ impl Run {
         let (transport, started) = (self.transport(), self.world.now());
         let lasts = self.case.heal.0 + login::LIFETIME;
         let location = Location { process, address: Address::Worker(WorkerId(1)) };
-        let domain = if self.case.shape.init { NAME } else { login::DOMAIN };
         let machine = self.world.add_machine(location, "browsers", |seed, now| {
-            Browsers::new(ActorClock::new(now, started), seed, (nodes, transport), domain, lasts)
+            Browsers::new(ActorClock::new(now, started), seed, (nodes, transport), NAME, lasts)
         });
         self.browsers = Some(self.enable_tls_client(machine));
     }

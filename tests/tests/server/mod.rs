@@ -32,6 +32,7 @@ mod health;
 mod history;
 mod history_kit;
 mod history_reasons;
+mod hosts;
 mod http2;
 mod inherit;
 mod isolation;

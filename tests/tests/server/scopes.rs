@@ -376,7 +376,8 @@ fn api_is_served_only_if_enabled_and_at_hosts_without_an_endpoint() {
         assert!(is_served(&mut rig, host), "{host}");
     }
     assert_eq!(ok(&mut rig, "GET /status/traffic", "")["unknown_requests"], 0);
-    for host in ["web.pico.test", "web.other.test", "shop.example.org"] {
+    assert!(!is_served(&mut rig, "web.other.test"));
+    for host in ["web.pico.test", "web.localhost", "shop.example.org"] {
         assert!(!is_served(&mut rig, host), "{host}");
         assert_eq!(agent.called(&mut rig).1.target(), b"/pico/v1/api/");
     }

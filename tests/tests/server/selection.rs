@@ -70,7 +70,7 @@ fn whole_subdomain_of_the_public_domain_selects_the_endpoint() {
         ("web.shop-a.example.com..", "invalid_endpoint"),
         ("web.shop-a.example..com", "invalid_endpoint"),
         ("web.shop-a.example%2Ecom", "invalid_endpoint"),
-        ("web.shop-a.notexample.com", "web"),
+        ("web.shop-a.notexample.com", "missing_endpoint"),
         ("web.localhost", "web"),
     ] {
         for head in [
@@ -142,7 +142,9 @@ fn http2_requests_get_the_same_routing_and_vary_header() {
         let bytes: Vec<u8> = http.outbox().pieces().flatten().copied().collect();
         http.handle(rig.now, http2::Input::Sent(bytes.len()));
         rig.receive(client, &bytes);
-        let (stream, _) = agent.called(&mut rig);
+        let (stream, request) = agent.called(&mut rig);
+        let host = request.fields.get("host").unwrap();
+        assert!(host.eq_ignore_ascii_case(b"web.shop-a.example.com:8443"), "{request:?}");
         agent.respond(&mut rig, stream, &[("Vary", "a")], true);
         http.handle(rig.now, http2::Input::Received(rig.bytes(client)[..].into()));
         let Some(http2::Action::Response { head, .. }) = http.poll() else { panic!("a response") };

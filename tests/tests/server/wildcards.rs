@@ -70,7 +70,7 @@ fn wildcard_matches_one_label_and_yields_to_exact_names_and_to_the_server() {
         ("login.example.org", "acme", false),
         ("bob.pico.example.org", "bob", true),
         ("bob.alt.example.org", "bob", true),
-        ("bob.other.org", "bob", true),
+        ("bob.other.org", "bob", false),
     ] {
         assert_eq!(leads(rig, host, endpoint), expected, "{host} {endpoint}");
     }
@@ -111,7 +111,7 @@ fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
         ("/", "admin.home.example.org", SELECT, OWN),
         ("/", "a.b.home.example.org", SELECT, OWN),
         ("/", "%61dmin.home.example.org", SELECT, OWN),
-        ("/", "acme.lan", "accept: */*", OWN),
+        ("/", "acme.lan", SELECT, OWN),
         ("/", "acme.alt.example.org", "accept: */*", "acme.alt.example.org"),
         ("/", "bob.alt.example.org", SELECT, OWN),
         ("http://nas.lan/", GIT, SELECT, OWN),
@@ -122,9 +122,6 @@ fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
             assert!(head.fields.all(name).eq([expected.as_bytes()]), "{host}: {head:?}");
         }
     }
-    let mut without_wildcard = Agent::online(rig, 0, "bob");
-    rig.ask(0, "GET / HTTP/1.1\r\nhost: bob.lan\r\n\r\n");
-    assert_eq!(without_wildcard.called(rig).1.fields.get("host"), Some(&b"bob.lan"[..]));
 }
 
 #[test]

@@ -449,6 +449,11 @@ impl<'a> EffectiveRule<'a> {
         self.layers().any(|layer| layer.rule.endpoint.is_single())
     }
 
+    /// Returns whether any of the rules is for fewer than all endpoints.
+    pub(crate) fn has_specific_rule(&self) -> bool {
+        self.layers().any(|layer| layer.rule.endpoint.as_str() != "*")
+    }
+
     /// Returns whether a rule of the management API applies.
     pub(crate) fn has_managed_rule(&self) -> bool {
         self.applied_layers().any(|layer| !layer.is_from_file())

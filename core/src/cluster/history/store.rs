@@ -10,6 +10,7 @@ use super::summary::Summary;
 use super::{Millis, millis};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, fnv1a, splitmix64};
+use crate::basics::shared_map::SharedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::Kind;
@@ -26,6 +27,8 @@ pub(super) struct Now {
 #[derive(Debug)]
 pub(super) struct Store {
     slots: BTreeMap<EndpointId, Slot>,
+    /// The endpoints among `slots` that have had a tunnel, in a form that workers can share.
+    pub(super) served: SharedMap<()>,
     pub(super) deletions: Deletions,
     /// The endpoints whose record must be written or shortened. Those without a slot were evicted.
     dirty: Schedule,
@@ -70,6 +73,7 @@ impl Store {
     pub(super) fn new(retention: Duration, budget: usize, rng: Rng) -> Self {
         Self {
             slots: BTreeMap::new(),
+            served: SharedMap::default(),
             deletions: Deletions::default(),
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
@@ -249,8 +253,13 @@ impl Store {
         now: Now,
         is_evictable: impl Fn(&EndpointId) -> bool,
     ) -> Vec<EndpointId> {
-        self.slots
-            .retain(|endpoint, slot| slot.expires > now.unix || self.dirty.contains(endpoint));
+        self.slots.retain(|endpoint, slot| {
+            let is_kept = slot.expires > now.unix || self.dirty.contains(endpoint);
+            if !is_kept {
+                self.served.set(endpoint.as_str(), None);
+            }
+            is_kept
+        });
         self.cost = self.slots.iter().map(|(id, slot)| cost(id, slot.value.len())).sum();
         let mut plan = EvictionPlan::default();
         if self.is_over_budget() {
@@ -335,6 +344,8 @@ impl Store {
         let slot = self.slots.entry(endpoint.clone()).or_default();
         if slot.value != value {
             slot.summary = Summary::from_log(log);
+            let has_served = !slot.summary.addresses.is_empty();
+            self.served.set(endpoint.as_str(), has_served.then_some(()));
             slot.excess_bytes = 0;
         }
         slot.value = value;
@@ -343,6 +354,7 @@ impl Store {
     }
 
     fn remove(&mut self, endpoint: &EndpointId) {
+        self.served.set(endpoint.as_str(), None);
         self.cost -= self.slots.remove(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
     }
 

@@ -7,6 +7,7 @@
 mod credentials;
 mod endpoint;
 mod forwarded;
+mod hosts;
 mod login;
 mod registration;
 mod tcp;
@@ -26,7 +27,8 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::node::{LINK_PATH, SYNC_PATH};
 use crate::protocols::ws;
-use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
+use crate::routing::{EndpointId, HEADER, Protocol, RouteKey, Routes};
+use alloc::sync::Weak;
 pub(in crate::node) use credentials::Credentials;
 pub(in crate::node) use endpoint::{Refusal, check_path_and_method, is_own_machine};
 pub(in crate::node) use forwarded::EntryChecks;
@@ -48,6 +50,8 @@ pub(in crate::node) struct Admission {
     /// Whether the connection comes from the node's own machine.
     pub(in crate::node) is_peer_local: bool,
     pub(in crate::node) snapshot: Arc<Snapshot>,
+    /// The worker's routing table. An idle connection must not keep an old version alive.
+    pub(in crate::node) routes: Weak<Routes>,
     pub(in crate::node) config: Arc<NodeConfig>,
 }
 
@@ -74,6 +78,7 @@ impl Admission {
             is_query_limit_reached: false,
             is_peer_local: false,
             snapshot: Arc::clone(snapshot),
+            routes: Weak::new(),
             config: Arc::clone(config),
         }
     }

@@ -322,7 +322,7 @@ impl ControlPlane {
                 self.publish_snapshot(|snapshot| snapshot.challenges = Some(challenges));
             }
             CertificateUpdate::Files(rows) => {
-                self.publish_snapshot(|snapshot| snapshot.certificate_files = rows);
+                self.publish_snapshot(|snapshot| snapshot.set_certificate_files(rows));
             }
         }
     }

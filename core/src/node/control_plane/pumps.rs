@@ -41,6 +41,12 @@ impl ControlPlane {
         if self.lifecycle.is_stopped() {
             return;
         }
+        // Without a public URL, workers recognize the hosts of offline endpoints by the history.
+        if self.config.public_url.is_none()
+            && let Some(history) = self.recorder.history()
+        {
+            self.routing.set_served(history.served());
+        }
         // Routes and revocations are published last, once for any number of changes.
         self.update_routing(|routing, cx| routing.publish_routes(cx.now));
         self.publish_revocations();

@@ -45,16 +45,17 @@ pub struct Snapshot {
 
 impl Snapshot {
     /// Returns the snapshot with which all parts of a node start.
-    pub(in crate::node) fn initial(config: &NodeConfig) -> Arc<Self> {
+    #[doc(hidden)]
+    pub fn initial(config: &NodeConfig) -> Arc<Self> {
         let registry = Registry { is_pending: config.starts_pending(), ..Registry::default() };
         let public_host = config.public_url.as_ref().map(PublicUrl::bare_host);
         let rules = Arc::new(config.adapt_rules(&config.rules));
-        Arc::new(Self {
+        let mut snapshot = Self {
             rules: Arc::clone(&rules),
             file_rules: rules,
             registry: Arc::new(registry),
             challenges: None,
-            certificate_files: Arc::clone(&config.certificate_files),
+            certificate_files: Arc::default(),
             error_page: config.error_page.clone(),
             listed_proxies: config.listed_proxies.clone(),
             login: config.login.clone(),
@@ -63,8 +64,21 @@ impl Snapshot {
             server_names: ServerNames {
                 public_domain: public_host.map(|host| host.to_ascii_lowercase().into()),
                 acme_domains: config.acme_domains.as_slice().into(),
+                certificate_wildcards: Arc::default(),
             },
-        })
+        };
+        snapshot.set_certificate_files(Arc::clone(&config.certificate_files));
+        Arc::new(snapshot)
+    }
+
+    pub(in crate::node) fn set_certificate_files(&mut self, rows: Arc<Vec<Row>>) {
+        let on_proxy_port = rows.iter().filter(|row| row.ports.iter().any(|port| port == "proxy"));
+        let names = on_proxy_port.flat_map(|row| &row.names);
+        let wildcards = names.filter(|name| name.starts_with("*."));
+        self.server_names.certificate_wildcards =
+            wildcards.map(|name| name.to_ascii_lowercase()).collect();
+        self.certificate_files = rows;
+        self.combine_rules();
     }
 
     pub(in crate::node) fn set_file_rules(&mut self, rules: Arc<Rules>) {
@@ -95,10 +109,10 @@ impl Snapshot {
             listed_proxies,
             login,
             is_cut_off,
+            server_names,
             rules: _,
             registry: _,
             certificate_files: _,
-            server_names: _,
             requires_tokens: _,
         } = self;
         Arc::ptr_eq(file_rules, &other.file_rules)
@@ -106,6 +120,7 @@ impl Snapshot {
             && *error_page == other.error_page
             && *listed_proxies == other.listed_proxies
             && *is_cut_off == other.is_cut_off
+            && *server_names == other.server_names
             && login.as_ref().map(Arc::as_ptr) == other.login.as_ref().map(Arc::as_ptr)
     }
 
@@ -147,17 +162,14 @@ impl Snapshot {
             wildcards,
             ..
         } = &*self.registry;
-        self.rules = if rules.is_empty() && domains.is_empty() {
-            Arc::clone(&self.file_rules)
-        } else {
-            let hosts = self.file_rules.hosts.with_managed(ManagedHosts {
-                domains: domains.clone(),
-                names_by_endpoint: hosts.clone(),
-                wildcards: wildcards.clone(),
-                server_names: self.server_names.clone(),
-            });
-            Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts))
-        };
+        let hosts = self.file_rules.hosts.with_managed(ManagedHosts {
+            domains: domains.clone(),
+            names_by_endpoint: hosts.clone(),
+            wildcards: wildcards.clone(),
+            server_names: self.server_names.clone(),
+        });
+        self.rules =
+            Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts));
     }
 
     /// Returns whether clients can reach an endpoint without HTTP: by a port or TLS passthrough.

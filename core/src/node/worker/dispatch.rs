@@ -195,7 +195,7 @@ impl Worker {
             }
             ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
             ToWorker::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
-            ToWorker::Routes(routes) => self.router.set_routes(routes),
+            ToWorker::Routes(routes) => self.apply_routes(routes),
             ToWorker::OfferShortcut { tunnel, entry_node, should_open } => {
                 self.offer_shortcut(tunnel, entry_node, should_open);
             }

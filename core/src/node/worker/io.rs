@@ -10,7 +10,7 @@ use crate::interface::log_event::LogEvent;
 use crate::node::message::{Message, ToControlPlane};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
-use crate::routing::Target;
+use crate::routing::{Routes, Target};
 
 /// A worker's identity, time, settings and output.
 #[derive(Debug)]
@@ -23,6 +23,10 @@ pub(super) struct Io {
     pub(super) seed: Seed,
     pub(super) config: Arc<NodeConfig>,
     pub(super) snapshot: Arc<Snapshot>,
+    /// The router's table, for the admission checks of connections.
+    pub(super) routes: Arc<Routes>,
+    /// Counts the versions of `routes`, starting at 1.
+    pub(super) routes_serial: u64,
     pub(super) actions: VecDeque<Action<Message>>,
 }
 
@@ -35,6 +39,8 @@ impl Io {
             seed: seed.fork_at("worker", u64::from(id.0)),
             config: config.to_shared(),
             snapshot: Snapshot::initial(config),
+            routes: Arc::default(),
+            routes_serial: 1,
             actions: VecDeque::new(),
         }
     }

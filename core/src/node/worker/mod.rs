@@ -151,7 +151,7 @@ impl Worker {
     /// Serves the next connection that is scheduled for polling, or else the shaper. Returns
     /// `false` if there was nothing to do.
     fn step(&mut self) -> bool {
-        let Some(conn) = self.conns.next_dirty(&self.io.snapshot) else {
+        let Some(conn) = self.conns.next_dirty(&self.io) else {
             return self.pump_shaper();
         };
         self.poll_connection(conn);

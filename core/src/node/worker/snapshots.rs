@@ -4,8 +4,16 @@ use super::{Worker, tunnels};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::node::model::snapshot::Snapshot;
+use crate::routing::Routes;
 
 impl Worker {
+    /// Replaces the routing table. A connection receives it only with its next input.
+    pub(super) fn apply_routes(&mut self, routes: Arc<Routes>) {
+        self.io.routes = Arc::clone(&routes);
+        self.io.routes_serial += 1;
+        self.router.set_routes(routes);
+    }
+
     /// Replaces the configuration for all future requests, also on open connections.
     pub(super) fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
         self.reporter.forget_deleted_tenants(&mut self.io, &mut self.conns, &snapshot.registry);
@@ -63,7 +71,7 @@ impl Worker {
         if self.next_registry_sweep.take_if(|due| *due <= now).is_some() {
             self.reporter.forget_deleted_rules(&self.io.snapshot);
             for entry in self.conns.values_mut() {
-                entry.update_registry(&self.io.snapshot);
+                entry.update_tables(&self.io);
             }
         }
     }

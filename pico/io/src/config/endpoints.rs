@@ -613,7 +613,8 @@ mod tests {
         for (name, endpoint) in [
             ("db.example.com.", Some("db")),
             ("db.eu.example.com", Some("db.eu")),
-            ("db.eu.example.org", Some("db")),
+            ("db.eu.example.org", None),
+            ("db.localhost", Some("db")),
             ("a.bank.test", Some("vault")),
             ("db-old.example.com", None),
             ("web.test", None),

@@ -164,9 +164,12 @@ fn browser_returns_only_to_the_site_at_which_it_started() {
 fn login_does_not_start_on_a_host_that_belongs_to_someone_else() {
     let mut world = World::new();
     let by_header = format!("{NAVIGATE}X-Pico-Endpoint: app\r\n");
-    for (host, headers) in
-        [("app.evil.test", NAVIGATE), (WIKI, &by_header), ("example.com", &by_header)]
-    {
+    for (host, headers) in [
+        ("app.localhost", NAVIGATE),
+        ("app.evil.test", &by_header),
+        (WIKI, &by_header),
+        ("example.com", &by_header),
+    ] {
         for path in ["/", "/pico/v1/login"] {
             assert_eq!(world.ask(&format!("GET https://{host}{path}"), headers).status(), 401);
         }

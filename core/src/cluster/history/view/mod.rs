@@ -20,6 +20,7 @@ use super::nodes::Nodes;
 use super::summary::Summary;
 use super::{Cause, History, Millis, millis};
 use crate::basics::prelude::*;
+use crate::basics::shared_map::SharedMap;
 use crate::basics::time::Instant;
 use crate::cluster::api::history::{self as api, Page, Participants};
 use crate::routing::{EndpointId, TenantFilter};
@@ -152,7 +153,12 @@ impl History {
 
     /// Returns whether an endpoint has had a tunnel.
     pub(crate) fn has_served(&self, id: &EndpointId) -> bool {
-        self.store.summary(id).is_some_and(|(_, summary)| !summary.addresses.is_empty())
+        self.served().get(id.as_str()).is_some()
+    }
+
+    /// Returns all endpoints that have had a tunnel.
+    pub(crate) const fn served(&self) -> &SharedMap<()> {
+        &self.store.served
     }
 
     pub(crate) const fn view<'a>(&'a self, tenant: TenantFilter<'a>) -> View<'a> {

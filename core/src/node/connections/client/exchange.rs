@@ -73,6 +73,8 @@ struct InFlight {
     error_page: ErrorPageState,
     /// What the response must declare in `Vary`.
     vary: Vary,
+    /// Whether the request's URL belongs to another endpoint, so that no cache may store the response.
+    has_host_of_other_endpoint: bool,
     /// The request, while it waits for a decision.
     suspended: Option<Box<SuspendedRequest>>,
     token: Option<Box<PresentedToken>>,

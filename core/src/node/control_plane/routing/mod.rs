@@ -23,6 +23,7 @@ use super::restart::ExpectedEndpoints;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
+use crate::basics::shared_map::SharedMap;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::log_event::LogEvent;
@@ -304,6 +305,13 @@ impl Routing {
     pub(super) fn release_pending_calls(&mut self, now: Instant) {
         let ready = self.pending_calls.take_ready(now, self.table.routes());
         self.unrouted_calls.extend(ready.into_iter().map(Box::new));
+    }
+
+    /// Sets the endpoints that have had a tunnel, which the workers receive with the routes.
+    pub(super) fn set_served(&mut self, served: &SharedMap<()>) {
+        if !served.is_clone_of(&self.table.routes().served) {
+            self.table.edit().served = served.clone();
+        }
     }
 
     /// Sends the routing table to the workers, if it has changed.

@@ -54,6 +54,8 @@ pub(in crate::node::worker) struct Entry {
     unix_time: Option<UnixTime>,
     /// The serial number of the registry last passed to the connection.
     registry_serial: u64,
+    /// The serial number of the routes last passed to the connection.
+    routes_serial: u64,
     /// The earliest deadline that the timer queue holds for the connection.
     pub(super) scheduled_deadline: Option<Instant>,
     /// Whether the node counts the connection against a quota.
@@ -87,6 +89,7 @@ impl Entry {
             counted_role: None,
             unix_time: None,
             registry_serial: 0,
+            routes_serial: 0,
             scheduled_deadline: None,
             quota_state: QuotaState::default(),
             last_io: Instant::ZERO,
@@ -130,10 +133,16 @@ impl Entry {
         }
     }
 
-    /// Passes the worker's snapshot to the connection, if the registry has changed.
-    pub(in crate::node::worker) fn update_registry(&mut self, snapshot: &Arc<Snapshot>) {
-        if self.registry_serial != snapshot.registry.serial {
-            self.set_snapshot(snapshot);
+    /// Passes the worker's registry and routes to the connection, if they have changed.
+    pub(in crate::node::worker) fn update_tables(&mut self, io: &Io) {
+        if self.registry_serial != io.snapshot.registry.serial {
+            self.set_snapshot(&io.snapshot);
+        }
+        if self.routes_serial != io.routes_serial {
+            self.routes_serial = io.routes_serial;
+            if let Some(admission) = self.connection_mut().admission() {
+                admission.routes = Arc::downgrade(&io.routes);
+            }
         }
     }
 
@@ -150,7 +159,7 @@ impl Entry {
     /// Returns the connection after updating its wall-clock time and its registry. Use this for
     /// inputs that may start a request or produce a response.
     pub(in crate::node::worker) fn refreshed_connection(&mut self, io: &Io) -> &mut dyn Connection {
-        self.update_registry(&io.snapshot);
+        self.update_tables(io);
         let changed = io
             .unix_time
             .filter(|_| core::mem::replace(&mut self.unix_time, io.unix_time) != io.unix_time);

@@ -16,7 +16,6 @@ use crate::node::connections::connection::{Connection, Role};
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::connections::tunnel::outbound::OutboundLink;
 use crate::node::message::CallId;
-use crate::node::model::snapshot::Snapshot;
 use crate::proxy::call::Call;
 use core::ops::Deref;
 
@@ -91,11 +90,11 @@ impl Connections {
     }
 
     /// Takes the next connection to poll. Clients precede tunnels.
-    pub(super) fn next_dirty(&mut self, snapshot: &Arc<Snapshot>) -> Option<ConnId> {
+    pub(super) fn next_dirty(&mut self, io: &Io) -> Option<ConnId> {
         let conn = self.dirty_clients.pop_front().or_else(|| self.dirty_tunnels.pop_front())?;
         if let Some(entry) = self.entries.get_mut(conn) {
             entry.is_dirty = false;
-            entry.update_registry(snapshot);
+            entry.update_tables(io);
         }
         Some(conn)
     }
@@ -158,7 +157,7 @@ impl Connections {
         act: impl FnOnce(&mut AgentConnection, Instant),
     ) {
         let Some(entry) = self.entries.get_mut(conn) else { return };
-        entry.update_registry(&io.snapshot);
+        entry.update_tables(io);
         if let Kind::Agent(agent) = &mut entry.kind {
             act(agent, io.now());
             self.mark_dirty(conn);
@@ -177,7 +176,7 @@ impl Connections {
     pub(super) fn for_each(&mut self, io: &Io, mut act: impl FnMut(&mut Entry, Instant)) {
         for conn in self.all_ids() {
             if let Some(entry) = self.entries.get_mut(conn) {
-                entry.update_registry(&io.snapshot);
+                entry.update_tables(io);
                 act(entry, io.now());
             }
             self.mark_dirty(conn);
@@ -315,7 +314,7 @@ mod tests {
             table.update_role_counts(conn);
             table.mark_dirty(conn);
         }
-        let polled: Vec<_> = core::iter::from_fn(|| table.next_dirty(&io.snapshot)).collect();
+        let polled: Vec<_> = core::iter::from_fn(|| table.next_dirty(&io)).collect();
         assert_eq!(polled, [client, tunnel]);
         assert_eq!(table.caller_count(), 1);
         table.remove(client);

@@ -447,8 +447,13 @@ fn handle_missing_endpoint(
     let is_answered =
         is_open && reason == Reason::MissingEndpoint && head.method == Method::OPTIONS;
     let answer = own_response.take().filter(|_| is_answered).map(Interruption::Respond);
-    login::intercept_login_path(visit)
-        .err()
-        .or(answer)
-        .unwrap_or(Interruption::Refuse(Refusal::Plain(reason)))
+    let refusal = if reason == Reason::MissingEndpoint && admission.config.public_url.is_some() {
+        Refusal::WithMessage(reason, UNKNOWN_HOST_MESSAGE)
+    } else {
+        Refusal::Plain(reason)
+    };
+    login::intercept_login_path(visit).err().or(answer).unwrap_or(Interruption::Refuse(refusal))
 }
+
+const UNKNOWN_HOST_MESSAGE: &str = "the host name belongs to no endpoint: use the endpoint's public \
+    URL, add the name as a custom domain, or set the x-pico-endpoint header";

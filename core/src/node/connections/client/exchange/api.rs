@@ -16,7 +16,7 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call;
 use crate::proxy::local_response::{self, Reply};
-use crate::routing::{Hosts, endpoint_by_host};
+use crate::routing::{Hosts, endpoint_by_host, host_name, host_of};
 use http::Method;
 
 impl Client {
@@ -30,10 +30,16 @@ impl Client {
     /// as its custom domain must not receive the API's paths, even if the API is disabled.
     #[cold]
     fn reserves_api_paths(&self, head: &RequestHead) -> bool {
+        // The server's hosts are the public domain itself, IP addresses and single labels.
+        let name = host_of(head).ok().and_then(host_name);
+        let public = self.config.public_url.as_ref().zip(name);
+        let is_server_host = match public.and_then(|(public, name)| public.endpoint(name)) {
+            Some(selected) => selected == Err(Reason::MissingEndpoint),
+            None => endpoint_by_host(&Hosts::default(), None, head) == Err(Reason::MissingEndpoint),
+        };
         // With the endpoint header, a service could put its own dashboard into a cache in front of
         // the node.
-        let by_name = endpoint_by_host(&Hosts::default(), self.config.public_url.as_ref(), head);
-        by_name == Err(Reason::MissingEndpoint)
+        is_server_host
             && (self.config.tenant_api || !self.config.selects_by_header(&head.fields))
             && matches!(head.target().get(PATH.len()), None | Some(b'/'))
             && self.redirect_port.is_none()

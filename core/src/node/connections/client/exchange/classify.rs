@@ -75,6 +75,12 @@ impl Exchange {
         self.request.vary = Vary::from_request(&head, &admission.config);
         self.request.error_page = ErrorPageState::from_request(&head.fields);
         let endpoint = admission.requested_endpoint(&head);
+        if self.request.vary != Vary::Nothing
+            && let Ok(endpoint) = &endpoint
+        {
+            self.request.has_host_of_other_endpoint =
+                admission.has_host_of_other_endpoint(endpoint, &head);
+        }
         if client.config.log_requests {
             record.endpoint =
                 endpoint.as_ref().map_or_else(|_| String::new(), |id| id.as_str().into());

@@ -2,7 +2,7 @@
 
 use super::admission::{CallKind, UnadmittedCall};
 use super::{Exchange, InFlight};
-use crate::access::caching::disable_shared_caching;
+use crate::access::caching::{disable_caching, disable_shared_caching};
 use crate::access::endpoints::admitted::AdmittedRequest;
 use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::basics::machine::next_action;
@@ -11,6 +11,7 @@ use crate::basics::reason::Reason;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::client::Client;
 use crate::node::connections::client::forward::{self, RequestContext};
+use crate::node::connections::client::vary::Vary;
 use crate::node::connections::connection::Action;
 use crate::node::message::PendingCall;
 use crate::node::model::access::Access;
@@ -21,7 +22,6 @@ use crate::protocols::http2;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{self, ResponseProgress, RoutingResult};
 use crate::proxy::local_response;
-use crate::routing::own_hosts::OwnHosts;
 use crate::routing::{Protocol, RouteKey};
 use http::Version;
 
@@ -29,7 +29,7 @@ impl Exchange {
     /// Rewrites the head of a request that has passed all checks, and starts its call.
     pub(super) fn start_call(&mut self, client: &mut Client, candidate: UnadmittedCall) {
         let UnadmittedCall { endpoint, mut head, kind, local_response, .. } = candidate;
-        let InFlight { call, token, login, grpc, is_checked, .. } = &mut self.request;
+        let InFlight { call, token, login, grpc, is_checked, vary, .. } = &mut self.request;
         let (Some(call), Ok(endpoint)) = (call, endpoint) else { return };
         let access = token.as_ref().and_then(|token| token.access());
         if let Some(subject) = access
@@ -83,11 +83,15 @@ impl Exchange {
         let is_exclusive = !context.is_trusted_proxy && version != Version::HTTP_2;
         client.uses_connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
         forward::rewrite_request(&mut head, &context);
-        let hosts = &client.admission.snapshot.rules.hosts;
-        if hosts.has_wildcard(&endpoint) {
-            let public = client.config.public_url.as_ref();
-            let own_hosts = OwnHosts { endpoint: &endpoint, hosts, public };
-            own_hosts.replace_foreign_hosts(&mut head.fields, &client.config.acme_domains);
+        // A host that has selected the endpoint is its own, except for the stricter rules of
+        // wildcards. Only a trusted proxy can name a second host.
+        let has_second_host = context.is_trusted_proxy
+            && head.fields.get("x-forwarded-host") != head.fields.get("host");
+        if *vary != Vary::Nothing
+            || has_second_host
+            || client.admission.snapshot.rules.hosts.has_wildcard(&endpoint)
+        {
+            client.admission.replace_foreign_hosts(&endpoint, &mut head.fields);
         }
         if let Some(admitted) = &call.admitted {
             admitted.forwarded.write(&mut head.fields);
@@ -127,6 +131,9 @@ impl Exchange {
                 call::Action::ToCaller(mut event) => {
                     if let StreamEvent::Response { head, .. } = &mut event {
                         self.request.vary.apply(head);
+                        if self.request.has_host_of_other_endpoint {
+                            disable_caching(head);
+                        }
                     }
                     return Some(event);
                 }

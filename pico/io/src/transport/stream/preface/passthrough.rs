@@ -4,6 +4,7 @@ use super::{ConnectionMetadata, Preface, Rejection, Transport, Verdict};
 use pico_core::endpoints::Rules;
 use pico_core::internal::client_hello::{self, HELLO_MAX, ParseResult};
 use pico_core::internal::postgres::{self, FirstMessage};
+use pico_core::internal::server::Snapshot;
 use pico_core::node::NodeConfig;
 use pico_core::routing::PublicUrl;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +24,7 @@ impl Passthrough {
     /// Creates the preface with the initial rules of a node.
     pub fn new(config: &NodeConfig) -> Self {
         Self {
-            rules: RwLock::new(Arc::clone(&config.rules)),
+            rules: RwLock::new(Arc::clone(&Snapshot::initial(config).rules)),
             has_enabled_rule: config.rules.uses_passthrough().into(),
             public_url: config.public_url.clone(),
         }
