@@ -30,6 +30,7 @@ upstream:
 admin:
   bind-addr: 127.0.0.1:0
   auth: {{ keys-file: tokens.keys }}
+state-dir: state
 gossip:
   bind-addr: 127.0.0.1:0
 """

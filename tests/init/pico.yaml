@@ -30,8 +30,9 @@ admin:
   auth:
     keys-file: "/srv/pico/tokens.keys"
 
-# Certificates and revocations are kept here across restarts.
+# Users, rules, revocations and certificates are kept here. Without them, nobody is admitted.
 state-dir: "/srv/pico/state"
+require-state: true
 
 # For more nodes, list all of them in `join`, and bind gossip to each node's own address.
 cluster:

@@ -92,7 +92,8 @@ def main(stack: contextlib.ExitStack) -> None:
     folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
     (folder / "keys").write_text(pico("keygen"))
     token = pico("token", "create", "--port=admin", f"--keys-file={folder}/keys")
-    _, node = start_node(stack, ARGUMENTS.pico, f"--admin.auth.keys-file={folder}/keys")
+    flags = f"--admin.auth.keys-file={folder}/keys", f"--state-dir={folder}/state"
+    _, node = start_node(stack, ARGUMENTS.pico, *flags)
     change_rule(node["admin"], token, "PUT", {"users": {"ann": "sesame", "bob": "other"}})
     # The health check of an idle node is a service that responds at once.
     start_agent(stack, node["upstream"], "other", start_node(stack, ARGUMENTS.pico)[1]["admin"])

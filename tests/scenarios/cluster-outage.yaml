@@ -7,4 +7,4 @@ warm-up: 2s
 heal: 45s
 faults:
   - { fault: crash, who: nodes, at: 20s, back: 4s }
-expect: { failed: 77, median: 50ms, p99: 10s, max: 12s }
+expect: { failed: 78, median: 50ms, p99: 10s, max: 12s }

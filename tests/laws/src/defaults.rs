@@ -20,6 +20,7 @@ pub const STARTUP_HOLD: Duration = Duration::from_secs(2);
 pub fn node_config(gossip: gossip::Settings) -> NodeConfig {
     let mut config = NodeConfig::new(gossip);
     config.trial = Trial::Never;
+    config.is_disposable = true;
     config.gossip_port_is_secured = true;
     config.proxy_address = Some((Ipv6Addr::UNSPECIFIED, 8001).into());
     config.is_drain_delay_set = false;

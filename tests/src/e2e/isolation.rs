@@ -62,14 +62,16 @@ pub fn configure_network(commands: &[&str]) -> bool {
     true
 }
 
-/// Keeps `command` and its children from using or changing the profiles of the user who runs the
-/// tests. A test that logs in sets `PICO_CONFIG_DIR` itself.
+/// Keeps `command` and its children from using or changing the profiles and the state of the user
+/// who runs the tests. A test that logs in sets `PICO_CONFIG_DIR` itself.
 pub fn hide_profiles(command: &mut Command) -> &mut Command {
     // The directory cannot be created, so no test can leave a profile for another.
     let hidden = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml/no-profiles");
     let is_inherited = |command: &Command, name| command.get_envs().all(|(set, _)| set != name);
-    if is_inherited(command, "PICO_CONFIG_DIR") {
-        command.env("PICO_CONFIG_DIR", hidden);
+    for name in ["PICO_CONFIG_DIR", "XDG_STATE_HOME"] {
+        if is_inherited(command, name) {
+            command.env(name, hidden);
+        }
     }
     if is_inherited(command, "PICO_PROFILE") {
         command.env_remove("PICO_PROFILE");

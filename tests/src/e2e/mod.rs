@@ -158,7 +158,12 @@ impl Server {
     /// Like [`start`](Self::start), without a state directory and tokens. Unless `args` configure
     /// more, the node is a trial server.
     pub fn start_bare(runtime: &Runtime, args: &[&str]) -> Self {
-        Self::begin(runtime.command(), None, args, |command| Process::start("server", command))
+        Self::start_bare_as(runtime.command(), args)
+    }
+
+    /// Like [`start_bare`](Self::start_bare), with a prepared command.
+    pub fn start_bare_as(command: Command, args: &[&str]) -> Self {
+        Self::begin(command, None, args, |command| Process::start("server", command))
     }
 
     fn begin(

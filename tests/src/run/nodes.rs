@@ -235,7 +235,7 @@ impl Run {
     }
 
     /// Returns whether a node has certainly started with its cluster's rules on its disk
-    /// (`spec/objects.md#nodes-that-start-empty`).
+    /// (`spec/objects.md#nodes-that-wait`).
     pub(crate) fn has_stored_rules(&self, node: &Instance) -> bool {
         let earlier = || {
             let nodes = self.instances.of(Role::Node);

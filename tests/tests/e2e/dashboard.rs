@@ -240,9 +240,7 @@ fn each_scope_manages_only_what_it_may(on: &Runtime) {
     let Some(mut browser) = Browser::start() else { return };
     let (browser, folder) = (&mut browser, Folder::new());
     let keys = folder.write("keys", KEY);
-    // Without a state directory, each change has a warning, which a dialog must show.
-    let server =
-        Server::start_bare(on, &["--admin.auth.keys-file", &keys, "--proxy.tenant-api=true"]);
+    let server = Server::start(on, &["--admin.auth.keys-file", &keys, "--proxy.tenant-api=true"]);
     let submit = |browser: &mut Browser, field: &str, text: &str| {
         browser.fill(field, text);
         browser.press("Enter");
@@ -262,8 +260,7 @@ fn each_scope_manages_only_what_it_may(on: &Runtime) {
     check_view(browser);
     browser.click("[aria-label=Credentials] td button");
     submit(browser, "[name=days]", "9");
-    browser.wait_for_text("dialog h2", "done");
-    browser.click("dialog .buttons button");
+    browser.wait_until("!document.querySelector('dialog')");
     browser.eval("location.hash = '#/tenants/acme?state=expired'");
     browser.wait_until("!document.querySelector('td')");
     browser.eval("location.hash = '#/tenants/acme?state=active'");

@@ -63,6 +63,7 @@ mod signals;
 mod silent_tunnels;
 mod slow_peers;
 mod stale_routes;
+mod state;
 mod std_net;
 mod stored;
 mod stream;

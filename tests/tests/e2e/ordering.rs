@@ -82,6 +82,7 @@ fn restarted_node_still_warns_about_a_node_that_is_cut_off(on: &'static Runtime)
     nodes[1].process.pause();
     nodes[0].process.kill();
     let node = start(on, &folder, 0, None);
+    assert_eq!(call(&node, "DELETE /wait").1["was_waiting"], true);
     for (line, expected) in [("DELETE /tenants/a", 200), ("DELETE /tenants/b", 404)] {
         let (status, json) = call(&node, line);
         assert!(status == expected && is_uncertain(&json), "{line}: {json}");

@@ -44,15 +44,19 @@ impl Site {
 
     /// Starts the server, and waits until it is ready.
     fn start(&self, more: &[&str]) -> Process {
+        let mut server = self.spawn(more);
+        server.wait_for("readiness", |line| line.contains("ready").then_some(()));
+        server
+    }
+
+    fn spawn(&self, more: &[&str]) -> Process {
         let mut command = self.runtime.command();
         command.args(["server", "--gossip.bind-addr=127.0.0.1:0"]);
         command.arg(format!("--admin.bind-addr={}", self.admin));
         command.arg(format!("--proxy.bind-addr={}", self.proxy));
         command.arg(format!("--upstream.bind-addr={}", self.upstream));
         command.arg("--drain-delay=0s").arg("--state-dir").arg(&self.state).args(more);
-        let mut server = deploy(&mut command);
-        server.wait_for("readiness", |line| line.contains("ready").then_some(()));
-        server
+        deploy(&mut command)
     }
 
     /// Starts the server as a node that joins `seed`, and waits until it is ready.
@@ -158,10 +162,15 @@ fn node_holds_requests_after_an_outage_of_the_whole_cluster(on: Pair) {
     let mut node = site.join(peer.gossip);
     let agent = Agent::towards(on.agent, site.upstream, "bookshop", &service.target());
     site.wait_until_stored("bookshop");
+    site.wait_until_stored("members");
     agent.process.pause();
     node.kill();
     peer.process.kill();
-    let _node = site.join(dead_address());
+    let seed = format!("--cluster.join={}", dead_address());
+    let mut node = site.spawn(&[&seed, "--cluster.join-timeout=3s"]);
+    node.wait_for("the wait", |line| line.contains("stop-waiting").then_some(()));
+    assert_eq!(Client::connect(site.admin).call("DELETE", "/wait", "none", "").status, 200);
+    until("readiness", || site.query("/ready").status == 200);
     let mut held = Client::connect(site.proxy);
     held.head("POST", "/", "bookshop", "content-length: 0\r\n");
     assert_eq!(Client::connect(site.proxy).call("GET", "/", "other", "").code(), "no_upstream");

@@ -152,6 +152,9 @@ fn revocations_survive_a_restart_of_all_nodes_with_a_state_dir(on: &Runtime) {
     // Each node starts alone and without the file, so its directory is the only source.
     for name in ["first", "second"] {
         let server = start(name, &[]);
+        // The first node has stopped before its peer, so it waits.
+        let ended = operate(on, &server, &folder, &["node", "stop-waiting"]);
+        assert!(ended.status.success(), "{ended:?}");
         let head = format!("GET / HTTP/1.1\r\nhost: a.x\r\nauthorization: Bearer {old}\r\n\r\n");
         let answer = closing_answer(server.proxy, head.as_bytes());
         assert!(answer.starts_with(b"HTTP/1.1 401"), "{}", answer.escape_ascii());

@@ -21,6 +21,8 @@ fn harnesses_use_the_default_configuration_of_the_binary() {
     let mut tested = defaults::node_config(shipped.gossip.clone());
     // A harness never runs a trial server.
     tested.trial = shipped.trial;
+    // A harness accepts changes without storage.
+    tested.is_disposable = shipped.is_disposable;
     // A harness has an explicit address for agents.
     tested.local_agent_ports.clone_from(&shipped.local_agent_ports);
     // These values depend on the machine and on the time.

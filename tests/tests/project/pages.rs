@@ -52,6 +52,7 @@ echo 127.0.0.1 localhost >>hosts
 mount --bind hosts /etc/hosts
 set +e
 export PATH=$PWD/bin:$PATH PYTHONUNBUFFERED=1 NO_COLOR=1 PICO_CONFIG_DIR=$PWD/config
+export XDG_STATE_HOME=$PWD/default-state
 machine() {
   export PICO_PROXY_BIND_ADDR=$1:8001 PICO_UPSTREAM_BIND_ADDR=$1:8002 PICO_ADMIN_BIND_ADDR=$1:8003
 }

@@ -212,8 +212,8 @@ fn request_warns_about_what_it_replaces_without_naming_it() {
         (rule, r#"{"users": null}"#, "keys_removed", "null"),
     ] {
         let json = ok(rig, &format!("{line}?confirm=true"), body);
-        let codes = [code, "not_durable"].into_iter().filter(|it| !it.is_empty());
-        let mut received = json["warning_codes"].as_array().unwrap().clone();
+        let codes = [code].into_iter().filter(|it| !it.is_empty());
+        let mut received = json["warning_codes"].as_array().cloned().unwrap_or_default();
         received.retain(|code| code != "access_widened" && code != "credentials_changed");
         assert_eq!(received, codes.collect::<Vec<_>>(), "{line} {body}");
         assert_eq!(json["users"].to_string(), users);

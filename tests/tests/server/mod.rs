@@ -87,6 +87,7 @@ mod trial;
 mod uploads;
 mod usage;
 mod verifier;
+mod waiting;
 mod ways_in;
 mod webhook;
 mod wildcards;

@@ -205,7 +205,9 @@ fn empty_node_admits_nobody_until_it_has_copied_the_records_once() {
     assert_eq!(admitting_nodes(c), [0, 1]);
     assert_eq!(c.nodes[0].revocations_when_ready, Some(2));
 
+    // Once the node has been alone, its copy is all that it needs.
     c.kill(1);
+    c.pass(SECOND * 20);
     start_from_disk(c, 0, &[1]);
     assert_eq!(admitting_nodes(c), [0]);
 }

@@ -197,7 +197,6 @@ fn a_revocation_is_confirmed_only_when_all_workers_enforce_it() {
     }
     let (status, body) = response(&mut rig, operator);
     assert_eq!((status, &body["stored"]), (200, &json!(false)));
-    assert!(body["warnings"][0].as_str().unwrap().contains("state-dir"), "{body}");
     assert!(is_closed(&mut rig, open));
 }
 

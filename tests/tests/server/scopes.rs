@@ -75,6 +75,7 @@ const ROUTES: &[(&str, &str, For)] = &[
     ("POST", "/disconnect?endpoint=x", For::Operators),
     ("POST", "/certificates/renew?name=x.example.org", For::Operators),
     ("DELETE", "/nodes/{n9}", For::Operators),
+    ("DELETE", "/wait", For::Operators),
     ("POST", "/backup", For::Operators),
     ("POST", "/restore", For::Operators),
     ("PUT,PATCH,DELETE", "/tenants/{acme}", For::Operators),

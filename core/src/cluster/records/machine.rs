@@ -48,7 +48,7 @@ pub enum Input {
     UnixTime(UnixTime),
     /// A live peer advertises this summary.
     Advertised(InstanceId, Summary),
-    /// This live peer has the cluster's records. Pull them, whatever summary it has advertised.
+    /// Pull the records of this live peer, whatever summary it has advertised.
     CopyFrom(InstanceId),
     /// A peer has died or left.
     PeerGone(InstanceId),
@@ -245,10 +245,15 @@ impl Machine {
         self.pulls.is_synced()
     }
 
-    /// Returns whether this node has all records, apart from the history, that some peer had at
-    /// the time of its [`Input::CopyFrom`].
-    pub(crate) const fn has_copy(&self) -> bool {
-        self.pulls.has_copy()
+    /// Iterates over the live peers of which this node has all records, apart from the history, as
+    /// of their latest [`Input::CopyFrom`].
+    pub(crate) fn copied_peers(&self) -> impl Iterator<Item = InstanceId> {
+        self.pulls.copied()
+    }
+
+    /// Cancels each [`Input::CopyFrom`] whose copy is not complete.
+    pub(crate) fn stop_copying(&mut self) {
+        self.pulls.clear_sources();
     }
 
     /// Returns whether this node lacks more than the latest changes of a live peer.

@@ -16,7 +16,8 @@ pub(super) struct Pulls {
     /// The peers from which a first copy is wanted. Their summaries can be outdated, so only the
     /// response to a later request proves that the copy is complete.
     sources: BTreeSet<InstanceId>,
-    has_copy: bool,
+    /// The live peers from which a copy is complete.
+    copied: BTreeSet<InstanceId>,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
     recent_local_digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.
@@ -108,10 +109,19 @@ impl Pulls {
         self.peers.entry(instance).or_default();
         self.peers_ahead.insert(instance);
         self.sources.insert(instance);
+        // The peer may have received records since an earlier request.
+        self.copied.remove(&instance);
+        if let Some(pull) = self.in_flight.get_mut(&instance) {
+            pull.is_from_source = false;
+        }
     }
 
-    pub(super) const fn has_copy(&self) -> bool {
-        self.has_copy
+    pub(super) fn clear_sources(&mut self) {
+        self.sources.clear();
+    }
+
+    pub(super) fn copied(&self) -> impl Iterator<Item = InstanceId> {
+        self.copied.iter().copied()
     }
 
     /// Remembers this node's current digest.
@@ -125,6 +135,7 @@ impl Pulls {
     pub(super) fn remove_peer(&mut self, instance: InstanceId) {
         self.peers.remove(&instance);
         self.sources.remove(&instance);
+        self.copied.remove(&instance);
         self.peers_ahead.remove(&instance);
     }
 
@@ -180,8 +191,8 @@ impl Pulls {
             (Some(peer), Some(page)) => {
                 peer.advance(page);
                 if page.last && pull.is_from_source {
-                    self.has_copy = true;
-                    self.sources.clear();
+                    self.copied.insert(instance);
+                    self.sources.remove(&instance);
                 }
                 let is_current = peer.summary == pull.summary && !self.sources.contains(&instance);
                 if page.last && !pull.request.skips_history && is_current {

@@ -18,6 +18,7 @@ use crate::proxy::local_response::{self, Reply};
 #[derive(Debug)]
 pub(in crate::node) struct AdminConnection {
     http: http1::Machine,
+    peer: IpAddr,
     actions: VecDeque<Action>,
     clock: Monotonic,
     /// The time of the last socket event.
@@ -48,12 +49,14 @@ impl AdminConnection {
     /// Creates the state for a newly accepted connection.
     pub(in crate::node) fn new(
         now: Instant,
+        peer: IpAddr,
         ready: bool,
         admission: Admission,
         renderer: Renderer,
     ) -> Self {
         Self {
             http: http1::Machine::new(now, Arc::clone(&admission.config.limits)),
+            peer,
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             last_active: now,
@@ -103,7 +106,19 @@ impl AdminConnection {
 
     fn begin_request(&mut self, request: http1::Request) {
         let mut intake = Box::new(IncomingRequest::new(Port::Admin, request));
-        let next = intake.start(&self.admission, self.unix_time);
+        let peer = self.peer.to_canonical();
+        // Other loopback addresses do not count: Istio forwards remote clients from 127.0.0.6.
+        let is_local = peer == Ipv4Addr::LOCALHOST || peer == Ipv6Addr::LOCALHOST;
+        let mut next = intake.start(&self.admission, is_local, self.unix_time);
+        // Only a request without a token runs at once.
+        if let NextStep::Run(request) = &next
+            && !request.operation.is_metrics()
+            && !is_local
+            && !self.admission.config.remote_status
+        {
+            let reply = local_response::error_with_message(Reason::Forbidden, &REMOTE_MESSAGE, "");
+            next = NextStep::Reply(reply);
+        }
         self.state = State::Receiving(intake);
         self.perform_step(next);
     }
@@ -258,5 +273,5 @@ impl Connection for AdminConnection {
     }
 }
 
-const AWAITS_RULES_TEXT: &str = "not ready: waiting for the cluster's rules; a new cluster starts \
-    once all nodes in cluster.join are running\n";
+const AWAITS_RULES_TEXT: &str =
+    "not ready: waiting for the cluster's rules; the node's log and pico status name the cause\n";

@@ -68,10 +68,11 @@ impl IncomingRequest {
         !matches!(page, AdminPage::OpenApi)
     }
 
-    /// Returns the first step.
+    /// Returns the first step. `is_local` is whether the client connects from `localhost`.
     pub(in crate::node) fn start(
         &mut self,
         admission: &Admission,
+        is_local: bool,
         unix_time: Option<UnixTime>,
     ) -> NextStep {
         let head = &self.request.head;
@@ -97,6 +98,10 @@ impl IncomingRequest {
         };
         match token {
             Ok(Some(token)) => self.verify(token),
+            // A node without admin tokens can wait too, and its operator must be able to end that.
+            Ok(None) if is_local && route.as_ref().is_ok_and(Route::stops_waiting) => {
+                self.dispatch(route, Caller::Anonymous)
+            }
             Ok(None) if self.is_mutating() => {
                 refuse(Reason::Unauthenticated, NO_ADMIN_AUTH_MESSAGE)
             }

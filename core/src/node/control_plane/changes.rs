@@ -14,7 +14,7 @@ use crate::cluster::records::{Input, Kind, Page, Push, Record, WriteLockRequest}
 use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::{Edit, Operation, Request};
 use crate::node::api::audience::{Comparison, EffectiveAccess};
-use crate::node::api::management::{Context, access_review, ports};
+use crate::node::api::management::{Context, Error, access_review, ports};
 use crate::routing::TenantFilter;
 
 impl ControlPlane {
@@ -96,6 +96,8 @@ impl ControlPlane {
             roster: &cluster.roster,
             read_warnings: cluster.read_warnings(&request.caller),
             missing_rules_warning: cluster.missing_rules_warning.clone(),
+            is_waiting: !self.bootstrap.is_established(),
+            has_lost_state: self.bootstrap.has_lost_state(),
             is_usage_storage_full: self.usage.is_storage_full(),
             clock_lead: clocks.plausible_lead(),
             has_clock_skew: clocks.skews().next().is_some(),
@@ -104,6 +106,11 @@ impl ControlPlane {
         let result = self.management.run((request, command), &node, &mut self.records);
         self.pump_records();
         let Some((mut output, records)) = result else { return };
+        if output.ends_wait {
+            // The verifier must have the restored revocations before workers admit anybody.
+            self.publish_revocations();
+            self.bootstrap.end_wait();
+        }
         if let Some(before) = before {
             let after = self.management.registry();
             access_review::report(&mut output, self.access(), &request.caller, &before, after);
@@ -143,6 +150,9 @@ impl ControlPlane {
 
     /// Makes an operator's change to the revocations, and responds once it is in effect.
     pub(super) fn edit_revocations(&mut self, request: &Request, edit: Edit) {
+        if edit.is_lasting() && !self.records.has_storage() && !self.config.is_disposable {
+            return self.io.respond(request.id, Error::no_storage().into());
+        }
         let clocks = self.membership.clocks(self.io.now());
         let edit =
             match revocations::prepare_edit(edit, &self.config, &self.snapshot.registry, &clocks) {
@@ -207,6 +217,7 @@ impl ControlPlane {
         }
         let objects: Vec<Record> =
             push.0.iter().filter(|record| record.kind.is_managed_object()).cloned().collect();
+        self.records.retry_storage();
         self.send_to_records(Input::Pushed(push));
         self.pump_management();
         self.publish_revocations();

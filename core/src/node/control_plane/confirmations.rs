@@ -1,6 +1,6 @@
 //! Holds back the response to a change of access until the change is in effect: every worker
-//! enforces it, storage has written it, and every known node has acknowledged it. This is the only
-//! place that decides whether such a response may lack the warning `nodes_unreachable`.
+//! enforces it, storage has written it, and every known node has acknowledged the same. This is the
+//! only place that decides whether such a response may lack the warning `nodes_unreachable`.
 
 use super::io::Io;
 use super::ports::PortFailures;
@@ -53,10 +53,12 @@ struct PendingChange {
     deadline: Instant,
 }
 
-/// The response to another node's push, which waits for the workers.
+/// The response to another node's push, which waits for the workers and for storage.
 #[derive(Debug)]
 struct DeferredReceipt {
     required: EnforcedSerials,
+    /// The sequence number that storage must reach.
+    sequence: u64,
     conn: (WorkerId, ConnId),
     /// This node's versions of the pushed objects, where they differ.
     conflicts: Vec<Record>,
@@ -96,8 +98,9 @@ impl Confirmations {
         self.pending.insert(request.id, change);
     }
 
-    /// Holds the response to another node's push until the workers enforce the `required` versions,
-    /// and have opened their ports. The push contained `objects`, which `records` have merged.
+    /// Holds the response to another node's push until the workers enforce the `required` versions
+    /// and have opened their ports, and the records are stored. The push contained `objects`, which
+    /// `records` have merged.
     pub(super) fn defer_receipt(
         &mut self,
         now: Instant,
@@ -120,6 +123,7 @@ impl Confirmations {
         self.deferred_receipts.retain(|receipt| receipt.deadline > now);
         self.deferred_receipts.push_back(DeferredReceipt {
             required,
+            sequence: records.summary().sequence,
             conn,
             conflicts,
             has_ports,
@@ -156,7 +160,7 @@ impl Confirmations {
         }
     }
 
-    /// Acknowledges the other nodes' pushes that all workers enforce.
+    /// Acknowledges the other nodes' pushes that all workers enforce, and that survive a crash.
     pub(super) fn send_receipts(
         &mut self,
         io: &mut Io,
@@ -165,8 +169,13 @@ impl Confirmations {
     ) {
         let is_due = |receipt: &mut DeferredReceipt| {
             self.enforced_versions.values().all(|enforced| enforced.covers(receipt.required))
+                && records.is_stored(receipt.sequence).is_some()
         };
         while let Some(receipt) = self.deferred_receipts.pop_front_if(is_due) {
+            if records.is_stored(receipt.sequence) == Some(false) {
+                io.respond_to_peer(receipt.conn, Bytes::new());
+                continue;
+            }
             let mut response = Push(receipt.conflicts);
             if receipt.has_ports {
                 response.0.extend(port_failures.record(records).cloned());

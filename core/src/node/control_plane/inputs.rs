@@ -260,6 +260,11 @@ impl ControlPlane {
                     self.send_to_records(copy);
                 }
             }
+            DirectoryEntry::Disk(disk, is_set) => {
+                if let Some(copy) = self.bootstrap.on_peer_disk(node, is_set.then_some(disk)) {
+                    self.send_to_records(copy);
+                }
+            }
             // A newer summary follows.
             DirectoryEntry::Records(_, false) => {}
         }
@@ -274,6 +279,7 @@ impl ControlPlane {
     }
 
     fn on_member_changed(&mut self, member: &Member) {
+        self.bootstrap.on_members_changed();
         if restart::unmark_single(&mut self.records) {
             self.pump_records();
         }

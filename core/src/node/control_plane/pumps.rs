@@ -15,7 +15,6 @@ use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
-use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::Response;
 use crate::node::message::{DriverRequest, ToWorker};
 use crate::node::model::directory_entry::DirectoryEntry;
@@ -233,15 +232,22 @@ impl ControlPlane {
         }
         self.lifecycle.start_serving();
         self.send_to_history(HistoryInput::Ready);
-        if let Some(endpoints) = self.restart.expected_after_join(self.io.now(), self.history()) {
-            self.routing.expect_endpoints(endpoints);
-        }
+        self.expect_agents_after_outage();
         self.publish_revocations();
         self.pump_management();
-        if let Some(why) = self.missing_rules_warning() {
-            self.io.log(LogEvent::RulesMissing { why });
-        }
+
         self.io.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
+    }
+
+    /// Holds the calls for the agents that an outage of the whole cluster has disconnected, from
+    /// the time at which this node can admit those agents.
+    pub(super) fn expect_agents_after_outage(&mut self) {
+        if self.lifecycle.is_serving()
+            && self.bootstrap.is_established()
+            && let Some(endpoints) = self.restart.expected_after_join(self.io.now(), self.history())
+        {
+            self.routing.expect_endpoints(endpoints);
+        }
     }
 
     fn hand_over_and_leave(&mut self) {

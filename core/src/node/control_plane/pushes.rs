@@ -154,7 +154,7 @@ impl Doubts {
         if self.roster.is_complete() && self.unanswered.is_empty() && self.conflicting.is_empty() {
             return None;
         }
-        let unanswered = self.unanswered.iter().map(|node| format!("{node} did not answer"));
+        let unanswered = self.unanswered.iter().map(|node| format!("{node} did not confirm"));
         let conflicting =
             self.conflicting.iter().map(|node| format!("{node} has a concurrent change"));
         let findings = unanswered.chain(conflicting).collect();

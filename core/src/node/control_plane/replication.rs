@@ -10,9 +10,10 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Input as HistoryInput;
 use crate::cluster::management::usage;
 use crate::cluster::records::{Action, Input, Kind, Record};
+use crate::interface::log_event::LogEvent;
 use crate::node::api::management;
 use crate::node::message::{DriverRequest, ToWorker};
-use crate::node::model::directory_entry::{BootstrapStage, DirectoryEntry};
+use crate::node::model::directory_entry::DirectoryEntry;
 use crate::node::model::snapshot::Snapshot;
 
 impl ControlPlane {
@@ -209,7 +210,7 @@ impl ControlPlane {
         }
     }
 
-    /// Updates this node's bootstrap stage, and advertises it.
+    /// Updates this node's bootstrap stage, advertises it, and stores which nodes are live.
     fn advance_bootstrap(&mut self) {
         if !self.bootstrap.is_established() {
             self.bootstrap.update_stage(
@@ -217,15 +218,27 @@ impl ControlPlane {
                 &self.records,
                 self.lifecycle.is_serving(),
             );
+            if self.lifecycle.is_serving()
+                && let Some(why) = self.bootstrap.take_warning(&self.membership)
+            {
+                self.io.log(LogEvent::RulesMissing { why });
+            }
             // The verifier must have the copied revocations before workers admit anybody.
             self.publish_revocations();
         }
-        let Some(stage) = self.bootstrap.take_new_stage(&mut self.records) else { return };
-        if stage == BootstrapStage::Established {
-            self.membership.on_established();
+        if let Some(entries) = self.bootstrap.take_new_entries(&mut self.records) {
+            if self.bootstrap.is_established() {
+                self.membership.on_established();
+                self.expect_agents_after_outage();
+                self.pump_records();
+            }
+            for entry in entries {
+                self.advertise(entry);
+            }
+            self.pump_gossip();
+        }
+        if self.bootstrap.store_members(&self.membership, &mut self.records) {
             self.pump_records();
         }
-        self.advertise(DirectoryEntry::Bootstrap(Some(stage)));
-        self.pump_gossip();
     }
 }

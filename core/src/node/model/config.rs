@@ -20,7 +20,7 @@ use crate::interface::host::Port;
 use crate::node::model::certificates::Row;
 use crate::node::model::status::BuildInfo;
 use crate::node::model::status::Renderer;
-use crate::node::model::stored_state::StoredState;
+use crate::node::model::stored_state::{StoredState, WaitCause};
 use crate::protocols::head::Fields;
 use crate::protocols::{rpc, udp};
 use crate::proxy::call::Sampling;
@@ -42,15 +42,24 @@ pub struct NodeConfig {
     /// Size limits and timeouts.
     pub limits: Arc<Limits>,
     /// What earlier runs have stored. With `None`, the default, the node never asks its driver to
-    /// store anything, and keeps tenants, rules and revocations only in memory.
+    /// store anything, and refuses to change tenants, rules and revocations.
     pub storage: Option<StoredState>,
+    /// Whether empty storage means that the state is lost. The node then admits nobody until it
+    /// has copied the state from a peer, or its operator intervenes. The default is `false`.
+    pub requires_state: bool,
+    /// Whether the driver stores only the revocations among the records.
+    #[doc(hidden)]
+    pub stores_only_revocations: bool,
+    /// Whether the node accepts changes that it cannot store, because its cluster never restarts, as
+    /// in a test. The default is `false`.
+    pub is_disposable: bool,
 
     /// The gossip ports of nodes through which this node joins its cluster, as host names or IP
     /// addresses with ports. Port 0 marks the name of a DNS SRV record. With the default, an empty
     /// list, the node starts a new cluster.
     pub seeds: Vec<(String, u16)>,
     /// Whether the node finishes if it finds no seed in time. With `false`, the default, it keeps
-    /// trying. Meanwhile it serves alone if it has stored the cluster's rules.
+    /// trying. Meanwhile it serves alone if no other node can have newer rules.
     pub abort_if_join_fails: bool,
     /// Confirms that only the cluster's nodes can use the TCP connections of the gossip port: either
     /// the driver authenticates and encrypts them, or the network is trusted. With `false`, the
@@ -237,6 +246,9 @@ impl NodeConfig {
             workers: 1,
             limits: Arc::default(),
             storage: None,
+            requires_state: false,
+            stores_only_revocations: false,
+            is_disposable: false,
             seeds: Vec::new(),
             abort_if_join_fails: false,
             gossip_port_is_secured: false,
@@ -347,9 +359,21 @@ impl NodeConfig {
         self.storage.as_ref().is_some_and(StoredState::has_objects)
     }
 
-    /// Returns whether the node joins a cluster whose current records it may lack.
-    pub(in crate::node) fn starts_empty(&self) -> bool {
-        !self.seeds.is_empty() && !self.storage.as_ref().is_some_and(StoredState::is_established)
+    /// Returns why the node may lack confirmed changes, and must therefore wait before it serves.
+    pub(in crate::node) fn wait_cause(&self) -> Option<WaitCause> {
+        let has_seeds = !self.seeds.is_empty();
+        let Some(stored) = &self.storage else { return has_seeds.then_some(WaitCause::Empty) };
+        let last = stored.last_members().filter(|last| last.node_count > 1);
+        let had_peers = last.is_some_and(|last| has_seeds || last.expected_nodes(0) > 1);
+        if stored.is_established() {
+            had_peers.then_some(WaitCause::Crashed)
+        } else if stored.has_left() {
+            (has_seeds || had_peers).then_some(WaitCause::Left)
+        } else if self.requires_state && stored.is_lost() {
+            Some(WaitCause::Lost)
+        } else {
+            has_seeds.then_some(WaitCause::Empty)
+        }
     }
 
     /// Returns whether the node is a single server, or was one until this start. No other node can
@@ -371,7 +395,7 @@ impl NodeConfig {
 
     /// Returns whether workers must admit nobody until the control plane has sent them the rules.
     pub(in crate::node) fn starts_pending(&self) -> bool {
-        self.has_stored_objects() || self.starts_empty()
+        self.has_stored_objects() || self.wait_cause().is_some()
     }
 
     /// Returns whether the node receives and enforces the managed objects of other nodes.

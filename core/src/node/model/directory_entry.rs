@@ -3,6 +3,7 @@
 //! A directory maps names to weights, and the weight 0 removes a name. Everything but a route uses
 //! a reserved name, which nodes that do not know it only relay.
 
+use super::last_members::DiskId;
 use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
@@ -35,6 +36,8 @@ pub enum DirectoryEntry {
     ObjectSupport(Option<ObjectSupport>),
     /// Whether the node has had the cluster's records (`spec/objects.md`).
     Bootstrap(Option<BootstrapStage>),
+    /// The node stores its records on this disk (`spec/objects.md`).
+    Disk(DiskId, bool),
 }
 
 /// The claim of a machine on a generated endpoint name.
@@ -54,12 +57,12 @@ pub enum ObjectSupport {
     InUse,
 }
 
-/// How far a node is in obtaining its first copy of the cluster's records.
+/// How far a starting node is in obtaining the cluster's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BootstrapStage {
-    /// The node started empty, and one of its seeds has not answered.
+    /// The node waits, and misses a seed or one of its last members.
     Searching,
-    /// The node started empty, and all of its seeds are live members.
+    /// The node waits, and misses no other node.
     SeedsAnswered,
     /// The node has had the cluster's records, or has founded the cluster.
     Established,
@@ -104,6 +107,7 @@ impl DirectoryEntry {
                 (name(&[CLAIM_PREFIX, &text]), is_set.into())
             }
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
+            Self::Disk(disk, is_set) => (name(&[DISK_PREFIX, &disk.to_string()]), is_set.into()),
         };
         gossip::Input::Serve { endpoint, upstreams }
     }
@@ -141,6 +145,8 @@ impl DirectoryEntry {
             let name = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
             let machine = u64::from_str_radix(machine, 16).ok().filter(|_| machine.len() == 16)?;
             Self::NameClaim(NameClaim { name, machine }, weight > 0)
+        } else if let Some(disk) = name.strip_prefix(DISK_PREFIX) {
+            Self::Disk(DiskId::parse(disk)?, weight > 0)
         } else if name == BOOTSTRAP_KEY {
             Self::Bootstrap(index.and_then(|at| STAGES.get(at).copied()))
         } else if name == OBJECT_SUPPORT_KEY {
@@ -166,6 +172,7 @@ const DECLARATION_PREFIX: &str = "~to.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
 const RECORDS_PREFIX: &str = "~records.";
+const DISK_PREFIX: &str = "~disk.";
 const OBJECT_SUPPORT_KEY: &str = "~objects.1";
 const BOOTSTRAP_KEY: &str = "~bootstrap";
 const STAGES: [BootstrapStage; 3] =
@@ -198,6 +205,7 @@ mod tests {
         let records = "~records.0000000000000001.00000000000000ab";
         for (entry, name, weight) in [
             (Entry::Route(http.clone(), 3), "a", 3),
+            (Entry::Disk(DiskId(0xab), true), "~disk.00000000000000ab", 1),
             (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
             (Entry::Available(ShortKey::from_route_key(&http), None), "~up.a", 0),
             (Entry::Available(ShortKey::from_route_key(&tcp), Some(0)), "~up.~tcp~a", 1),

@@ -8,6 +8,7 @@ pub(crate) mod counters;
 pub(crate) mod counts;
 pub(crate) mod directory_entry;
 pub(super) mod fair_shares;
+pub(super) mod last_members;
 pub(crate) mod login;
 pub(super) mod roster;
 pub(crate) mod snapshot;

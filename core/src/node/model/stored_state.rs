@@ -1,5 +1,6 @@
 //! The state that a node restores at startup.
 
+use super::last_members::LastMembers;
 use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
@@ -12,6 +13,19 @@ pub struct StoredState {
     pub(in crate::node) now: UnixTime,
     pub(in crate::node) records: Arc<Vec<Record>>,
     pub(in crate::node) revocations: Vec<Revocation>,
+}
+
+/// Why a starting node may lack confirmed changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum WaitCause {
+    /// The node has seeds, and has never had its cluster's records.
+    Empty,
+    /// The node requires state, and has found none.
+    Lost,
+    /// The node has left a running cluster.
+    Left,
+    /// The node has stopped without leaving, while other nodes were live.
+    Crashed,
 }
 
 impl StoredState {
@@ -32,6 +46,33 @@ impl StoredState {
     #[doc(hidden)]
     pub fn new(now: UnixTime, records: Vec<Record>, revocations: Vec<Revocation>) -> Self {
         Self { now, records: Arc::new(records), revocations }
+    }
+
+    /// Returns the only record of a server that has never run. It tells a new server from one that
+    /// has lost its state.
+    #[doc(hidden)]
+    pub fn new_server_record() -> Record {
+        Record {
+            kind: Kind::LOCAL,
+            key: INCOMPLETE_KEY.into(),
+            version: 0,
+            expires: NEVER_EXPIRES,
+            value: Some(NEW_VALUE.into()),
+        }
+    }
+
+    /// Returns whether the storage was empty when the node found it, and the node has not been
+    /// established since.
+    pub(in crate::node) fn is_lost(&self) -> bool {
+        match local_record(&self.records, INCOMPLETE_KEY) {
+            Some(mark) => mark.value.as_deref().is_some_and(<[u8]>::is_empty),
+            None => self.records.is_empty(),
+        }
+    }
+
+    /// Returns the nodes that were live when this node last served, if it has ever had a peer.
+    pub(in crate::node) fn last_members(&self) -> Option<LastMembers> {
+        LastMembers::decode(local_record(&self.records, MEMBERS_KEY)?.value.as_deref()?)
     }
 
     /// Returns whether the records were written at security level 3.
@@ -90,6 +131,10 @@ pub struct DamagedState;
 pub(in crate::node) const INCOMPLETE_KEY: &[u8] = b"incomplete";
 /// The value of that record after the node has left a running cluster.
 pub(in crate::node) const LEFT_VALUE: &[u8] = b"left";
+/// The value of that record before the first run of a server from `pico init`.
+const NEW_VALUE: &[u8] = b"new";
+/// The key of the local record with the [`LastMembers`].
+pub(in crate::node) const MEMBERS_KEY: &[u8] = b"members";
 /// The key of the local record that a node without seeds keeps until it meets another node.
 pub(in crate::node) const SINGLE_KEY: &[u8] = b"single";
 /// The key of the local record with the gossip address and the ID of the node's latest run in a

@@ -234,6 +234,7 @@ impl Worker {
             Port::Admin => {
                 let admin = AdminConnection::new(
                     now,
+                    peer.ip(),
                     self.lifecycle.is_ready(),
                     admission,
                     self.io.config.renderer,

@@ -33,8 +33,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     });
     // Only `pico cluster` names a parent.
     if matches.contains_id("parent") {
-        server.make_trial();
+        server.make_disposable();
         server.expect_local_balancer();
+    } else {
+        server.use_default_state_dir();
     }
     log::start(server.logs);
     if let Some(file) = found {

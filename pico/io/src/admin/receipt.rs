@@ -68,7 +68,6 @@ impl Propagation {
         let stored = receipt.stored;
         let mut warnings = receipt.warnings.clone();
         if let Some(added) = &receipt.added {
-            warnings.add("not_durable", (!stored).then_some(NOT_STORED));
             // A public proxy port is common, and matters only if an endpoint is to be locked.
             let is_relevant = |port: &&String| *port != "proxy" || added.of == Revoked::Endpoint;
             let open = open_ports.iter().filter(is_relevant).map(|port| {
@@ -96,5 +95,3 @@ impl Propagation {
 }
 
 const UNKNOWN_ISSUER: &str = "no token rule of this node has this issuer; check its spelling";
-const NOT_STORED: &str = "this node does not store revocations, so this one lasts only while a node \
-    of the cluster is running; set state-dir to keep revocations across restarts";

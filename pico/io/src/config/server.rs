@@ -32,7 +32,7 @@ use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
 use crate::login::Provider;
 use crate::parse::cluster_keys::keyring;
-use crate::state::RevocationsFile;
+use crate::state::{RevocationsFile, default_dir};
 use crate::sys::reload::Reloadable;
 use crate::transport::stream::preface::ProxyProtocol;
 use crate::transport::tls::TlsPort;
@@ -105,6 +105,8 @@ pub struct Server {
     pub(crate) ca_file: Option<PathBuf>,
     /// The directory in which the node keeps its records.
     pub(crate) state_dir: Option<PathBuf>,
+    /// The directory that the node tries if it has no `state_dir`.
+    pub(crate) default_state_dir: Option<PathBuf>,
     pub(crate) history: history::History,
     revocations_file: Option<PathBuf>,
     /// The revocations file and the revocations loaded from it.
@@ -186,8 +188,19 @@ impl Server {
         limits.connections = limits.connections.min(most);
     }
 
-    /// Makes the node a trial server, unless its configuration has `security-level: 3`.
-    pub fn make_trial(&mut self) {
+    /// Gives the node the user's default state directory if its admin port accepts changes. Returns
+    /// that directory, unless `state-dir` is set.
+    pub fn use_default_state_dir(&mut self) -> Option<&Path> {
+        if self.state_dir.is_none() && self.node.token_ports.contains(&Port::Admin) {
+            self.default_state_dir = default_dir::path();
+        }
+        self.default_state_dir.as_deref()
+    }
+
+    /// Makes the node part of a cluster for tests. It needs no state directory, and is a trial
+    /// server unless its configuration has `security-level: 3`.
+    pub fn make_disposable(&mut self) {
+        self.node.is_disposable = true;
         if !self.node.has_level_three_rules {
             self.node.trial = Trial::Always;
         }
@@ -268,6 +281,9 @@ impl Server {
                 self.node.rules = Arc::new(self.node.adapt_rules(&file.rules()));
             }
         }
+        if self.node.requires_state && self.state_dir.is_none() && !errors.mentions("state-dir") {
+            errors.add("require-state: state-dir is missing".into());
+        }
         self.open_error_page(errors);
         self.open_trusted_proxies(errors);
         // The node decides by the other conditions of a trial. It does not know of empty files.
@@ -345,6 +361,7 @@ impl Default for Server {
             login: None,
             ca_file: None,
             state_dir: None,
+            default_state_dir: None,
             history: history::History::default(),
             revocations_file: None,
             revocations: None,

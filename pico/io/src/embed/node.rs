@@ -74,7 +74,7 @@ impl Node {
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;
         if is_in_local_cluster {
-            server.make_trial();
+            server.make_disposable();
         }
         process::raise_macos_descriptors();
         if let Some(descriptors) = process::descriptor_limit() {

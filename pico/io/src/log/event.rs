@@ -146,10 +146,7 @@ pub fn event(event: &LogEvent) {
             warn!(target: CLUSTER, node, seconds_ahead = seconds, reference, hint, "clock skew");
         }
         LogEvent::RulesMissing { why } => {
-            let hint = "start all nodes in cluster.join, and open their gossip ports, or remove the \
-            entries of nodes that no longer exist; only the first node of a new cluster may start \
-            without cluster.join";
-            warn!(target: CLUSTER, why, hint, "waiting for the cluster's rules");
+            warn!(target: CLUSTER, why, "waiting for the cluster's rules");
         }
         LogEvent::ClockSkewEnded { node } => {
             info!(target: CLUSTER, node, "clock skew ended");

@@ -78,6 +78,18 @@ pub(crate) fn revocations_write_failed(why: &str) {
     tracing::warn!(target: PROCESS, why, hint, "what was revoked is not kept for the next start");
 }
 
+/// Logs where a node without `state-dir` keeps its state.
+pub(crate) fn using_default_state_dir(path: &std::path::Path) {
+    let directory = path.display().to_string();
+    tracing::info!(target: PROCESS, directory, "using the default state directory");
+}
+
+/// Logs that a node cannot use the default state directory.
+pub(crate) fn no_default_state_dir(why: &str) {
+    let hint = "set state-dir";
+    tracing::warn!(target: PROCESS, why, hint, "no state directory, so changes are refused");
+}
+
 /// Logs that a write to the state directory failed.
 pub(crate) fn state_write_failed(why: &str) {
     let hint = "a restart may lose recent changes, such as revocations; make sure that state-dir \

@@ -10,7 +10,7 @@ use crate::driver::mail::{Mailboxes, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::udp::{self, UdpPort};
 use crate::driver::{Driver, DriverConfig, LogSink};
-use crate::state::{RevocationsFile, StateDir, Writer};
+use crate::state::{RevocationsFile, StateDir, Writer, default_dir};
 use crate::sys::clock::Clock;
 #[cfg(unix)]
 use crate::sys::hangup;
@@ -142,7 +142,11 @@ impl Plan {
             server.node.node_id = format!("pico-{:08x}", instance.0 >> 32);
         }
         let gossip_settings = gossip_settings(&server, gossip.0.local_addr()?)?;
-        let state = server.state_dir.as_deref().map(StateDir::open).transpose();
+        let state = match (&server.state_dir, &server.default_state_dir) {
+            (Some(path), _) => StateDir::open(path).map(Some),
+            (None, Some(path)) => default_dir::open(path, !server.node.seeds.is_empty()),
+            (None, None) => Ok(None),
+        };
         let state = state.map_err(|why| Refusal(format!("state-dir: {why}")))?;
         let records = state.as_ref().map_or(&[][..], |(_, records)| records);
         // Write the revocations file now, so that an unwritable file fails at startup and not at
@@ -369,6 +373,7 @@ impl Plan {
         if dir.is_none() && file.is_none() {
             return Ok((config, None));
         }
+        config.stores_only_revocations = dir.is_none();
         let records = records.unwrap_or_default();
         let revocations = file.iter().flat_map(RevocationsFile::entries).cloned().collect();
         config.storage = Some(StoredState::new(Clock::unix_time(), records, revocations));

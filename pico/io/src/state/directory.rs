@@ -2,7 +2,7 @@
 
 use super::file_system::{FileSystem, LockedDir, unwritable_error};
 use pico_core::internal::records::Record;
-use pico_core::node::RecordBatch;
+use pico_core::node::{RecordBatch, StoredState};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,21 @@ struct Header {
 impl StateDir {
     /// Locks the directory at `path`, creating it if necessary, and reads its records.
     pub(crate) fn open(path: &Path) -> Result<(Self, Vec<Record>), String> {
-        Self::recover(LockedDir::open(path)?, path)
+        Self::recover(LockedDir::open(path).map_err(|error| error.message)?, path)
+    }
+
+    /// Creates the state of a server that has never run, unless `path` already has a state.
+    pub fn initialize(path: &Path) -> Result<(), String> {
+        if Self::exists(path) {
+            return Ok(());
+        }
+        let (mut dir, _) = Self::open(path)?;
+        dir.write(&RecordBatch::append(vec![StoredState::new_server_record()]))
+    }
+
+    /// Returns whether a node has used the directory at `path`.
+    pub(super) fn exists(path: &Path) -> bool {
+        path.join(RECORDS_FILE).exists()
     }
 }
 
@@ -159,13 +173,9 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
     Ok((header, Record::decode_all(body).map_err(|_| damaged("it has an invalid record"))?))
 }
 
-const RECOVERY_ADVICE: &str = "It holds the access rules and revocations, so starting without it \
-    can make protected endpoints public. If cluster.join lists another node that has its state, \
-    move the file away and start the server, which admits nobody until the rules are \
-    copied. Otherwise keep clients out: block the proxy port and all TCP and UDP endpoints' ports \
-    in the firewall, and stop any web server in front. Then move the file away, start the server, \
-    and run pico restore with a backup, or repeat your rules and revocations, before you let \
-    clients in again";
+const RECOVERY_ADVICE: &str = "It holds the access rules and revocations. Move the file away, and \
+    start the server with require-state: true. The server then admits nobody until it has copied \
+    the state from a node in cluster.join, or you have run pico restore with a backup";
 
 const RECORDS_FILE: &str = "records";
 const NEW_RECORDS_FILE: &str = "records.new";

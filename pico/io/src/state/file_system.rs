@@ -38,18 +38,29 @@ pub struct LockedDir {
     _lock: File,
 }
 
+/// The reason why a directory cannot be locked.
+pub(super) struct LockError {
+    pub(super) message: String,
+    /// Whether another process holds the lock.
+    pub(super) is_in_use: bool,
+}
+
 impl LockedDir {
     /// Locks the directory at `path`, creating it if necessary.
-    pub(super) fn open(path: &Path) -> Result<Self, String> {
+    pub(super) fn open(path: &Path) -> Result<Self, LockError> {
         let shown = path.display();
+        let failure = |message| LockError { message, is_in_use: false };
         let lock = create_dir(path)
             .and_then(|()| private_open_options().create(true).open(path.join("lock")));
-        let lock = lock.map_err(|error| unwritable_error(path, &error))?;
+        let lock = lock.map_err(|error| failure(unwritable_error(path, &error)))?;
         lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => {
-                format!("{shown} is in use by another process; give each node its own directory")
-            }
-            TryLockError::Error(error) => format!("cannot lock {shown}: {error}"),
+            TryLockError::WouldBlock => LockError {
+                message: format!(
+                    "{shown} is in use by another process; give each node its own directory"
+                ),
+                is_in_use: true,
+            },
+            TryLockError::Error(error) => failure(format!("cannot lock {shown}: {error}")),
         })?;
         Ok(Self { _lock: lock })
     }

@@ -1,6 +1,7 @@
 //! The state directory and the revocations file, in which a node keeps its records across restarts
 //! (`spec/records.md`).
 
+pub(crate) mod default_dir;
 mod directory;
 mod file_system;
 mod revocations_file;

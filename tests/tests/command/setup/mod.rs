@@ -48,6 +48,7 @@ impl Machine {
         let mut command = self.on.command();
         command.args(arguments.split_whitespace()).current_dir(&self.directory);
         command.env("PICO_CONFIG_DIR", self.path("config")).env("NO_PROXY", "*");
+        command.env("XDG_STATE_HOME", self.path("default-state"));
         command
     }
 

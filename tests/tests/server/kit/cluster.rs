@@ -46,6 +46,8 @@ pub struct Cluster {
     pub mute: BTreeSet<usize>,
     /// Links that currently deliver no bytes.
     pub blocked: BTreeSet<usize>,
+    /// Nodes whose writes to their disks do not complete.
+    pub stalled_disks: BTreeSet<usize>,
     /// Whether the requests with which nodes pull records fail.
     pub blocks_pulls: bool,
 
@@ -385,6 +387,9 @@ impl Cluster {
     fn store(&mut self) -> bool {
         let mut moved = false;
         for node in self.live_nodes() {
+            if self.stalled_disks.contains(&node) {
+                continue;
+            }
             for batch in std::mem::take(&mut self.nodes[node].batches) {
                 moved = true;
                 self.disks.entry(node).or_default().extend_from_slice(batch.records());

@@ -150,3 +150,10 @@ pub enum Edit {
     /// Remove all revocations of exactly this kind and name.
     Remove(Revoked, TokenName),
 }
+
+impl Edit {
+    /// Returns whether the change does more than close tunnels.
+    pub(in crate::node) fn is_lasting(&self) -> bool {
+        !matches!(self, Self::Add { revocation, .. } if revocation.of == Revoked::Tunnels)
+    }
+}

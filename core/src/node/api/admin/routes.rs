@@ -17,8 +17,8 @@ use crate::node::api::cluster_query::{
     percent_decoded,
 };
 use crate::node::api::management::{
-    Command, Handler, audit, backup, credentials, domains, nodes, ports, recovery, restore, rules,
-    tenants, usage,
+    Command, Handler, Purpose, audit, backup, credentials, domains, nodes, ports, recovery,
+    restore, rules, tenants, usage,
 };
 use crate::node::api::problems::Problems;
 use crate::node::api::status_query::StatusQuery;
@@ -101,8 +101,9 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("PATCH", "/ports/{}", |to| parse_management(to, ports::put)),
     ("DELETE", "/ports/{}", |to| parse_management(to, ports::delete)),
     ("DELETE", "/nodes/{}", |to| parse_management(to, nodes::forget)),
-    ("POST", "/backup", |to| parse_management(to, backup::export)),
-    ("POST", "/restore", |to| parse_management(to, restore::merge)),
+    ("DELETE", "/wait", |to| parse_command(to, nodes::stop_waiting, Purpose::StopWaiting)),
+    ("POST", "/backup", |to| parse_command(to, backup::export, Purpose::Backup)),
+    ("POST", "/restore", |to| parse_command(to, restore::merge, Purpose::Restore)),
     ("POST", "/tenants/{}/restore", |to| parse_management(to, recovery::recover)),
 ];
 
@@ -123,6 +124,13 @@ pub(in crate::node) enum Route {
     Run(Operation),
     /// Send this error, but only to an authorized caller.
     Refuse(Reply),
+}
+
+impl Route {
+    /// Returns whether the request ends the wait of a starting node.
+    pub(in crate::node) fn stops_waiting(&self) -> bool {
+        matches!(self, Self::Run(Operation::Manage(command)) if command.purpose == Purpose::StopWaiting)
+    }
 }
 
 /// The input of a route's parser.
@@ -259,8 +267,17 @@ fn parse_cluster_query<Q: ClusterQuery>(target: &RouteMatch<'_>) -> Result<Route
 }
 
 fn parse_management(target: &RouteMatch<'_>, handler: Handler) -> Result<Route, Reason> {
+    parse_command(target, handler, Purpose::Objects)
+}
+
+fn parse_command(
+    target: &RouteMatch<'_>,
+    handler: Handler,
+    purpose: Purpose,
+) -> Result<Route, Reason> {
     let names: Option<_> = target.path_params.iter().map(|name| percent_decoded(name)).collect();
-    let command = Command::new(handler, target.head, names.ok_or(Reason::NotFound)?, target.query);
+    let names = names.ok_or(Reason::NotFound)?;
+    let command = Command::new(handler, purpose, target.head, names, target.query);
     Ok(Route::Run(Operation::Manage(Box::new(command))))
 }
 

@@ -1,7 +1,7 @@
 //! The control plane's part of the management API: runs requests, and audits their changes.
 
 use super::peers::Peers;
-use super::{Command, Error, Output, Transaction, audit};
+use super::{Command, Error, Output, Purpose, Transaction, audit};
 use crate::access::auth::{self, Revocation};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -68,6 +68,10 @@ pub(in crate::node) struct Context<'a> {
     pub(in crate::node) read_warnings: Warnings,
     /// Why the node may never have received the cluster's objects, if that is so.
     pub(in crate::node) missing_rules_warning: Option<String>,
+    /// Whether the node admits nobody, because it may lack confirmed changes.
+    pub(in crate::node) is_waiting: bool,
+    /// Whether it waits because it has not found the state that it requires.
+    pub(in crate::node) has_lost_state: bool,
     /// Whether the node has usage that does not fit into the records.
     pub(in crate::node) is_usage_storage_full: bool,
     /// The seconds by which the clock of a token's issuer may be ahead, judging by the other nodes.
@@ -130,11 +134,9 @@ impl Management {
             stated_objects: None,
             audit_entry: None,
         };
-        let mut result = if node.is_joining || tx.registry().is_pending {
-            Err(Error::new(503, "not_ready", NOT_READY_MESSAGE).transient())
-        } else {
-            tx.require_active_caller().and_then(|()| (command.handler)(&mut tx))
-        };
+        let result = require_usable_state(&tx)
+            .and_then(|()| tx.require_active_caller())
+            .and_then(|()| (command.handler)(&mut tx));
         let Transaction {
             written_records: mut written,
             required_records,
@@ -146,11 +148,7 @@ impl Management {
         if let Some(audit_entry) = audit_entry.take_if(|_| result.is_err()) {
             self.audit(request, node.config, audit_entry, records);
         }
-        if let (Ok(output), Some(warning)) = (&mut result, &node.missing_rules_warning)
-            && !output.has_warning("node_isolated")
-        {
-            output.add_warning("node_isolated", warning);
-        }
+
         let may_lack_changes = node.has_unreachable_nodes || !node.read_warnings.codes.is_empty();
         let response = match result {
             Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.deadline => {
@@ -172,21 +170,19 @@ impl Management {
             }
             // A repeated request waits too, because the first one may not have been stored.
             Ok(mut output) => {
-                let is_about_nodes =
-                    required_records.iter().any(|record| record.kind == Kind::DEPARTURE);
+                let is_about_nodes = command.purpose == Purpose::StopWaiting
+                    || required_records.iter().any(|record| record.kind == Kind::DEPARTURE);
                 self.has_complete_copy |= !written.is_empty();
                 written.extend(
                     audit_entry.and_then(|entry| self.audit(request, node.config, entry, records)),
                 );
                 written.extend(required_records);
-                if request.caller.tenant().is_none() && !is_about_nodes {
-                    if !records.has_storage() {
-                        output.add_warning("not_durable", NOT_DURABLE_MESSAGE);
-                    }
-                    if let Some(peer) = self.peers.without_object_support(node.peers).next() {
-                        let text = format!("node {peer} does not enforce managed objects");
-                        output.add_warning("unsupported_node", &text);
-                    }
+                if request.caller.tenant().is_none()
+                    && !is_about_nodes
+                    && let Some(peer) = self.peers.without_object_support(node.peers).next()
+                {
+                    let text = format!("node {peer} does not enforce managed objects");
+                    output.add_warning("unsupported_node", &text);
                 }
                 output.stated_objects = stated_objects.map(Box::new);
                 return Some((output, written));
@@ -359,15 +355,33 @@ impl Management {
     }
 }
 
+/// Fails unless the node has the objects that a request needs, and can store its changes.
+fn require_usable_state(tx: &Transaction<'_>) -> Result<(), Error> {
+    let node = tx.node;
+    let can_run_while_pending = match tx.command.purpose {
+        Purpose::Objects | Purpose::Backup => false,
+        Purpose::Restore => node.has_lost_state && node.missing_rules_warning.is_some(),
+        Purpose::StopWaiting => true,
+    };
+    if node.is_joining || tx.registry().is_pending && !can_run_while_pending {
+        let why = node.missing_rules_warning.as_deref().unwrap_or(NOT_READY_MESSAGE);
+        return Err(Error::new(503, "not_ready", why).transient());
+    }
+    let changes_objects =
+        matches!(tx.command.purpose, Purpose::Objects | Purpose::Restore) && !tx.command.is_read();
+    let stores_objects = tx.records.has_storage() && !node.config.stores_only_revocations;
+    if changes_objects && !stores_objects && !node.config.is_disposable {
+        return Err(Error::no_storage());
+    }
+    Ok(())
+}
+
 /// How often a request that waits for gossip is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The part of a request's time that is reserved for confirming its change.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
-const NOT_READY_MESSAGE: &str = "this node has not received the cluster's objects yet; retry the \
-    request, or restart the node without cluster.join if it is the first node of a new or restored \
-    cluster";
-const NOT_DURABLE_MESSAGE: &str =
-    "this node has no state-dir, so objects are lost when all nodes stop";
+const NOT_READY_MESSAGE: &str =
+    "this node has not received the cluster's objects yet; retry the request";
 const STALE_MESSAGE: &str =
     "some nodes were unreachable, and may have a later version of this object";

@@ -42,6 +42,7 @@ use transaction::Transaction;
 #[derive(Clone)]
 pub struct Command {
     handler: Handler,
+    pub(in crate::node) purpose: Purpose,
     head: RequestHead,
     /// The percent-decoded path segments that the route's `{}` have matched.
     path_params: Vec<String>,
@@ -50,12 +51,22 @@ pub struct Command {
     is_confirmed: bool,
 }
 
+/// What a request does with the node's state, which determines when the node can run it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum Purpose {
+    Objects,
+    Backup,
+    Restore,
+    StopWaiting,
+}
+
 /// The function that runs a route.
 pub(in crate::node) type Handler = fn(&mut Transaction<'_>) -> Result<Output, Error>;
 
 impl Command {
     pub(in crate::node) fn new(
         handler: Handler,
+        purpose: Purpose,
         head: &RequestHead,
         path_params: Vec<String>,
         query: &str,
@@ -68,7 +79,7 @@ impl Command {
         };
         let (confirmations, others): (Vec<_>, Vec<_>) = query.split('&').partition(is_confirmation);
         let is_confirmed = confirmations == ["confirm=true"];
-        Self { handler, head, path_params, query: others.join("&"), is_confirmed }
+        Self { handler, purpose, head, path_params, query: others.join("&"), is_confirmed }
     }
 
     pub(in crate::node) fn is_read(&self) -> bool {

@@ -1,4 +1,4 @@
-//! `DELETE /nodes/NAME`: forgets a node that is gone for good (`spec/known-nodes.md`).
+//! The routes with which an operator gives up on other nodes (`spec/known-nodes.md`).
 
 use super::{Error, Output, Transaction, summarize};
 use crate::basics::prelude::*;
@@ -8,6 +8,20 @@ use crate::cluster::departures;
 use crate::cluster::records::NEVER_EXPIRES;
 use crate::node::model::roster::{Absence, MissingNode};
 
+/// `DELETE /wait`: lets a waiting node serve with the records that it has.
+pub(in crate::node) fn stop_waiting(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.parameters()?.reject_unknown()?;
+    let is_waiting = tx.node.is_waiting;
+    if is_waiting {
+        let object = format!("startup wait on node {}", tx.node.config.node_id);
+        tx.audit_entry = Some(AuditEntry { action: "delete".into(), object, ..Default::default() });
+    }
+    let mut output = Output::new(&serde_json::json!({ "was_waiting": is_waiting }));
+    output.ends_wait = is_waiting;
+    Ok(output)
+}
+
+/// `DELETE /nodes/NAME`: forgets a node that is gone for good.
 pub(in crate::node) fn forget(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.require_operator()?;
     tx.parameters()?.reject_unknown()?;

@@ -18,6 +18,8 @@ pub(in crate::node) struct Output {
     pub(super) fields: Map<String, Value>,
     /// The objects with only the grants that the request states, unless it states all its effects.
     pub(super) stated_objects: Option<Box<Registry>>,
+    /// Whether a waiting node must now serve with the records that it has.
+    pub(in crate::node) ends_wait: bool,
     /// The response, if it is not JSON.
     raw_reply: Option<Box<Reply>>,
 }
@@ -42,6 +44,7 @@ impl Output {
             fields: super::transaction::to_json_fields(value),
             raw_reply: None,
             stated_objects: None,
+            ends_wait: false,
         }
     }
 
@@ -116,6 +119,11 @@ impl Error {
 
     pub(super) fn conflict(message: impl Into<String>) -> Self {
         Self::new(409, "conflict", message)
+    }
+
+    /// Refuses a change that the next restart would undo.
+    pub(in crate::node) fn no_storage() -> Self {
+        Self::conflict("nothing was changed, because this node cannot store changes; set state-dir")
     }
 
     pub(in crate::node) fn from_reason(reason: Reason, message: impl Into<String>) -> Self {

@@ -30,7 +30,7 @@ struct Restore<'t, 'a> {
 
 pub(in crate::node) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.require_operator()?;
-    let page = serde_json::from_slice(&tx.request.body);
+    let page: Result<BackupPage, _> = serde_json::from_slice(&tx.request.body);
     let page = page.map_err(|_| Error::invalid("body", "expected a page from POST /backup"))?;
     let records = verify_page(tx, &page)?;
     let mut restore = Restore {
@@ -54,7 +54,10 @@ pub(in crate::node) fn merge(tx: &mut Transaction<'_>) -> Result<Output, Error> 
             || record.kind.is_managed_object() && !is_bookkeeping(record)
     };
     restore.tx.required_records.extend(records.iter().filter(decides_access).cloned());
-    restore.finish(result)
+    let ends_wait = restore.tx.node.has_lost_state && page.next.is_none();
+    let mut output = restore.finish(result)?;
+    output.ends_wait = ends_wait;
+    Ok(output)
 }
 
 /// Returns the records of a page, if it is intact and all nodes would enforce them.

@@ -118,9 +118,7 @@ pub(super) fn check_health(
 pub(super) fn check_missing_rules(list: &mut List, nodes: &BTreeMap<String, String>) {
     for (name, why) in nodes {
         let problem = Problem::new(Kind::RulesMissing, why.clone()).with_hint(
-            "start the nodes in cluster.join and open their gossip ports, or remove the entries of \
-             nodes that no longer exist; if no node has any state left, remove cluster.join here, \
-             and restore a backup before you start the other nodes",
+            "if the node has peers that are running, check cluster.join and their gossip ports",
         );
         list.add(problem, AffectedResource::new("node", name));
     }

@@ -136,7 +136,7 @@ impl Membership {
             join_deadline,
             expects_peers_from: Some(join_deadline.min(now + WARN_INTERVAL_MIN)),
             outdated_node: None,
-            join_log: if config.starts_empty() {
+            join_log: if config.wait_cause().is_some() {
                 JoinLogCondition::SyncAndRules
             } else {
                 JoinLogCondition::Sync

@@ -2,6 +2,7 @@
 
 use crate::commands::sudo;
 use pico_io::config::{Refusal, create_private};
+use pico_io::state::StateDir;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -50,9 +51,14 @@ pub(super) fn check_absent<'a>(
     })
 }
 
-/// Creates the files, and gives the secret ones to `owner`. After an error, it removes the files
-/// that it has created, so that the command can be repeated.
-pub(super) fn create(directory: &Path, files: &[NewFile], owner: Option<u32>) -> io::Result<()> {
+/// Creates the files and the state, and gives the secret ones to `owner`. After an error, it removes
+/// the files that it has created, so that the command can be repeated.
+pub(super) fn create(
+    directory: &Path,
+    files: &[NewFile],
+    state_directory: &Path,
+    owner: Option<u32>,
+) -> io::Result<()> {
     let failure = |path: &Path, error: io::Error| {
         let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
         let fix =
@@ -62,19 +68,34 @@ pub(super) fn create(directory: &Path, files: &[NewFile], owner: Option<u32>) ->
     };
     fs::create_dir_all(directory).map_err(|error| failure(directory, error))?;
     let mut created = Vec::new();
-    for new in files {
+    let result = files.iter().try_for_each(|new| {
         let path = directory.join(new.name);
         // On Windows, a public file inherits the permissions of its directory.
         let is_inherited = cfg!(windows) && !new.is_secret;
         let file = if is_inherited { File::create_new(&path) } else { create_private(&path) };
         let file = file.inspect(|_| created.push(path.clone()));
-        if let Err(error) = file.and_then(|file| new.write_to(file, owner)) {
-            for path in created {
-                let _ = fs::remove_file(path);
-            }
-            return Err(failure(&path, error));
+        file.and_then(|file| new.write_to(file, owner)).map_err(|error| failure(&path, error))
+    });
+    let result = result.and_then(|()| create_state(state_directory, owner));
+    if result.is_err() {
+        for path in created {
+            let _ = fs::remove_file(path);
         }
     }
+    result
+}
+
+fn create_state(directory: &Path, owner: Option<u32>) -> io::Result<()> {
+    StateDir::initialize(directory).map_err(io::Error::other)?;
+    #[cfg(unix)]
+    if owner.is_some() {
+        for entry in fs::read_dir(directory)? {
+            std::os::unix::fs::lchown(entry?.path(), owner, None)?;
+        }
+        std::os::unix::fs::chown(directory, owner, None)?;
+    }
+    #[cfg(not(unix))]
+    let _ = owner;
     Ok(())
 }
 

@@ -133,7 +133,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         prompt_email_and_terms(&mut plan)?;
     }
     files.insert(0, NewFile::public(FILE_NAME, plan.render_config()));
-    files::create(&plan.directory, &files, owner)?;
+    files::create(&plan.directory, &files, &plan.state_directory(), owner)?;
     let names: Vec<_> = files.iter().map(|file| file.name).collect();
     log::write_stdout(&plan.instructions(&names))?;
     if !plan.uses_acme() {

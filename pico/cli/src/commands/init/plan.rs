@@ -53,7 +53,7 @@ impl Plan {
         self.state_directory().join("certificates")
     }
 
-    fn state_directory(&self) -> PathBuf {
+    pub(super) fn state_directory(&self) -> PathBuf {
         if self.is_system_service() { "/var/lib/pico".into() } else { self.directory.join("state") }
     }
 
@@ -92,8 +92,9 @@ admin:
 {admin}  auth:
     keys-file: {tokens}
 
-# Certificates and revocations are kept here across restarts.
+# Users, rules, revocations and certificates are kept here. Without them, nobody is admitted.
 state-dir: {state}
+require-state: true
 
 # For more nodes, list all of them in `join`, and bind gossip to each node's own address.
 cluster:

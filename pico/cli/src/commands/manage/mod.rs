@@ -45,7 +45,7 @@ pub(super) fn run<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), F
         "rule" => rule::run(action, matches, session),
         "domain" => domain::run(action, matches, session),
         "port" => port::run(action, matches, session),
-        "node" => node::run(matches, session),
+        "node" => node::run(action, matches, session),
         "usage" => usage::run(matches, session),
         "backup" => backup::save(matches, session),
         _ => backup::restore(matches, session),

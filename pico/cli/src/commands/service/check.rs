@@ -16,7 +16,7 @@ use pico_core::agent::ListenerOptions;
 use pico_io::auth::token;
 use pico_io::config::{
     AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, OUTPUT_FILE_KEYS, ProfileSelection, Refusal,
-    Setting, Warning, parse_positive_duration,
+    Server, Setting, Warning, parse_positive_duration, server_sources,
 };
 use pico_io::log;
 use pico_io::run::Failure;
@@ -181,7 +181,9 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
         _ => {
             let settings = Kind::Server.load_settings(matches, true)?;
             let protection = vec![Protection::of_server(&settings)];
-            (settings, Requirements { protection, ..Requirements::default() })
+            let (mut server, _) = Server::load(server_sources(matches)?, true)?;
+            let state_directory = server.use_default_state_dir().map(PathBuf::from);
+            (settings, Requirements { state_directory, protection, ..Requirements::default() })
         }
     };
     let value = |key: &str| {
@@ -192,7 +194,7 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let addresses = settings.iter().filter(|setting| setting.key.ends_with("-addr"));
     let addresses = addresses.filter(|setting| !setting.key.contains("advertise"));
     let ports = addresses.filter_map(|setting| setting.value.rsplit(':').next()?.parse().ok());
-    let state_directory = file("state-dir");
+    let state_directory = file("state-dir").or_else(|| needs.state_directory.clone());
     let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
     let paths: Vec<_> = needs.paths.iter().cloned().chain(configured_paths(&settings)).collect();
     let cluster_keys = ["grace-period", "drain-delay", "cluster.join", "gossip.bind-addr"];

@@ -277,9 +277,10 @@ const BASIC_AUTH_ARG: &str = "basic-auth";
 const ENDPOINT_ARG: &str = "endpoint";
 /// The paths of a shell's pipes and process substitutions.
 const PIPE_PATHS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
-/// The variables without Pico's prefix that select profiles, proxies, CAs and programs.
-pub(super) const INHERITED_VARIABLES: [&str; 11] = [
+/// The variables without Pico's prefix that select profiles, state, proxies, CAs and programs.
+pub(super) const INHERITED_VARIABLES: [&str; 12] = [
     "XDG_CONFIG_HOME",
+    "XDG_STATE_HOME",
     "APPDATA",
     "https_proxy",
     "HTTPS_PROXY",

@@ -489,13 +489,22 @@ const SECURITY_LEVEL: &[Key<Server>] = &[key(SECURITY_LEVEL_KEY, "1|2|3!", "")
     .hidden()];
 
 /// Storage that outlasts a restart.
-const STATE: &[Key<Server>] = &[key("state-dir", "DIR!", "")
-    .help(
-        "Directory in which the node keeps cluster state, such as token revocations, \
-           certificates and the history, across restarts. It is created if necessary. Each node \
-           needs its own",
-    )
-    .set(|s, text| tls::set_file(&mut s.state_dir, text))];
+const STATE: &[Key<Server>] = &[
+    key("state-dir", "DIR!", "")
+        .help(
+            "Directory in which the node keeps cluster state, such as rules, token revocations, \
+             certificates and the history, across restarts. It is created if necessary. Each node \
+             needs its own. If the admin port requires tokens, pico server uses \
+             ~/.local/state/pico by default",
+        )
+        .set(|s, text| tls::set_file(&mut s.state_dir, text)),
+    key("require-state", "true|false!", "false")
+        .help(
+            "Admit nobody if state-dir has no state, until the node has copied it from another \
+             node, or you run pico restore or pico node stop-waiting",
+        )
+        .set(|s, text| flag(text).map(|found| s.node.requires_state = found)),
+];
 
 /// Keys for graceful shutdown and worker threads.
 const PROCESS: &[Key<Server>] = &[

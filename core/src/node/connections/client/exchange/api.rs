@@ -97,7 +97,7 @@ impl Exchange {
         client: &mut Client,
         mut intake: Box<IncomingRequest>,
     ) {
-        let next = intake.start(&client.admission, None);
+        let next = intake.start(&client.admission, false, None);
         self.request.suspended = Some(Box::new(SuspendedRequest::ApiRequest(intake)));
         self.perform_api_step(client, next);
     }
