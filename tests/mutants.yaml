@@ -485,6 +485,16 @@
   find: "self.stage == BootstrapStage::Established"
   replace: "true"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
+- name: crashed-node-serves-alone
+  file: core/src/node/model/config.rs
+  find: "had_peers.then_some(WaitCause::Crashed)"
+  replace: "None"
+  killed-by: { simulator: run --scenario missed-revocation }
+- name: push-is-acknowledged-before-it-is-stored
+  file: core/src/node/control_plane/confirmations.rs
+  find: "records.is_stored(receipt.sequence).is_some()"
+  replace: "true"
+  killed-by: { simulator: run --scenario stored-revocations }
 - name: rule-change-spares-open-calls
   file: core/src/node/model/snapshot.rs
   find: "|| !new.rules.changes_since(&old.rules).is_empty()"

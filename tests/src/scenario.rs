@@ -121,6 +121,7 @@ scenarios! {
     "namesakes": "a node starts with the ID of another node",
     "new-names": "ten times per second, a node crashes and a node with a new name replaces it",
     "longest-names": "all names have the maximum length, on links with packet loss",
+    "missed-revocation": "a node that has missed a revocation restarts alone, and waits",
     "mixed-versions": "half of the nodes gossip metadata that the others do not recognize",
     "shared-addresses": "nodes of another cluster reuse the addresses of dead nodes",
     "strangers": "an attacker without the cluster key replays, forges and reflects gossip",

@@ -1,6 +1,6 @@
 //! Invariant 46: a response without a warning is true on every known node.
 
-use super::{Excuse, Violation, disruptions, gossipers, managed, running};
+use super::{Excuse, Violation, disruptions, gossipers, managed, revoked, running};
 use crate::actors::{Answer, Query};
 use crate::case::Role;
 use crate::kernel::MachineId;
@@ -8,6 +8,7 @@ use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use http::Method;
 use pico_core::Instant;
+use pico_core::auth::Revocation;
 use pico_core::gossip::Machine;
 use pico_core::id::InstanceId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,14 +135,15 @@ impl Checker {
             let excuse = disruptions::wrong_date(run, query.began, confirmation.at)
                 .or(Excuse::ConcurrentChange.when(run.queries().iter().any(is_removal)));
             for node in self.known_nodes(run, confirmation.node, query) {
-                let enforced = run.revocations_at(node);
-                let is_missing = confirmation
-                    .revocations
-                    .iter()
-                    .any(|added| enforced.iter().all(|other| other.name != added.name));
+                let lacks = |list: Vec<Revocation>| {
+                    let mut added = confirmation.revocations.iter();
+                    added.any(|added| list.iter().all(|other| other.name != added.name))
+                };
+                let is_missing = lacks(run.revocations_at(node))
+                    || revoked::stored_revocations(run, node).is_some_and(lacks);
                 if run.verdicts.is_violation(is_missing, excuse) {
                     return Err(format!(
-                        "{} confirmed {} without a warning, but {} lacks the revocation",
+                        "{} confirmed {} without a warning, but {} or its disk lacks the revocation",
                         confirmation.node.name, query.path, node.name
                     ));
                 }

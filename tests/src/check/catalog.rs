@@ -5,8 +5,8 @@ use super::{
     Checker, Invariant, Violation, acknowledged, answered, authorized, avoided, bounded, budgeted,
     bytes, certified, cleared, conserved, counted, diagnosed, evicted, fair, ghosts, granted,
     handshakes, history, isolated, limited, logged_in, managed, moved, once, placed, ports, prefix,
-    quiet, replicated, rest, restarted, resumed, returned, revoked, ruled, running, sessions,
-    streams, survived, told, truth, unharmed, visited, withdrawn,
+    quiet, recovered, replicated, rest, restarted, resumed, returned, revoked, ruled, running,
+    sessions, streams, survived, told, truth, unharmed, visited, withdrawn,
 };
 use crate::run::{Phase, Run};
 
@@ -308,6 +308,13 @@ pub fn checkers() -> Vec<Checker> {
             "established",
             "a node that lacks the cluster's rules admits nobody, and is not ready",
             |run| Law::Established.check(run),
+        ),
+        Checker::new(
+            50,
+            "recovered",
+            "the first node to serve after an outage has every change that a majority of its \
+             peers had stored, or that any of them had if it had left",
+            with_state(recovered::Checker::check),
         ),
         Checker::new(
             37,

@@ -39,6 +39,7 @@ mod prefix;
 mod problems;
 mod protection;
 mod quiet;
+mod recovered;
 mod replicated;
 mod requests;
 mod rest;

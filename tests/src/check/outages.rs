@@ -187,9 +187,9 @@ impl Outage<'_> {
 }
 
 /// Returns from when a node can become ready. A node that may lack the cluster's rules waits until a
-/// ready peer runs, or else all its seeds do, as they must after `heal`.
+/// ready peer runs, or else all the nodes that it needs do, as they must after `heal`.
 fn joinable_from(run: &Run, node: &Instance) -> Instant {
-    if run.case.shape.nodes == 1 || run.has_stored_rules(node) {
+    if run.case.shape.nodes == 1 {
         return node.started;
     }
     let nodes = || run.instances.of(Role::Node).filter(|node| !node.foreign);
@@ -200,7 +200,8 @@ fn joinable_from(run: &Run, node: &Instance) -> Instant {
         peer.serves_until(from + startup).then_some(from)
     });
     let shape = &run.case.shape;
-    let mut seeds = run.seeds();
+    let mut seeds =
+        run.needed_nodes(nodes().any(|other| other.number > 0 && other.started <= node.started));
     if node.started < Instant::ZERO + shape.node_added_at.0 {
         seeds.retain(|seed| Some(*seed) != shape.added_node());
     }

@@ -61,20 +61,38 @@ impl Checker {
         let disk =
             run.disk(node.member).map(|disk| ("the disk of ", newest(disk.durable_records())));
         for (place, found) in [("", records(run, node))].into_iter().chain(disk) {
-            for (key, record) in expected {
-                run.verdicts.judge();
-                if found.get(key).is_none_or(|found| rank(found) < rank(record)) {
-                    let (name, version) = (String::from_utf8_lossy(&record.key), record.version);
-                    let detail = format!("{place}{} lacks version {version} of {name}", node.name);
-                    return Err(Violation::new(run, detail).by(node.machines[0]));
-                }
-            }
+            require(run, node, &format!("{place}{}", node.name), &found, expected)?;
         }
         Ok(())
     }
 }
 
-fn records(run: &Run, node: &Instance) -> Records {
+/// Checks that the records that were `found` at a node's `place` include the expected ones.
+pub(super) fn require(
+    run: &Run,
+    node: &Instance,
+    place: &str,
+    found: &Records,
+    expected: &Records,
+) -> Result<(), Violation> {
+    for record in expected.values() {
+        run.verdicts.judge();
+        if !includes(found, record) {
+            let name = String::from_utf8_lossy(&record.key);
+            let detail = format!("{place} lacks version {} of {name}", record.version);
+            return Err(Violation::new(run, detail).by(node.machines[0]));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `records` have this version of a record, or a newer one.
+pub(super) fn includes(records: &Records, record: &Record) -> bool {
+    let found = records.get(&(record.kind, Arc::clone(&record.key)));
+    found.is_some_and(|found| rank(found) >= rank(record))
+}
+
+pub(super) fn records(run: &Run, node: &Instance) -> Records {
     let of_kind = |kind| run.node(node).into_iter().flat_map(move |it| it.records().iter(kind));
     newest((0..).map_while(Kind::new).flat_map(of_kind).cloned())
 }

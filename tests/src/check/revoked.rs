@@ -54,10 +54,15 @@ fn check_receipt(run: &Run, change: &Confirmation<'_>) -> Result<(), String> {
         }
         sometimes!(RevokedLate if late > 0);
     }
-    let Some(disk) = run.disk(change.node.member) else { return Ok(()) };
-    let active = newest(disk.durable_records()).into_values().filter(|it| it.value.is_some());
-    let stored: Vec<_> = active.filter_map(|it| Revocation::from_key(&it.key)).collect();
+    let Some(stored) = stored_revocations(run, change.node) else { return Ok(()) };
     check_list(run, change, &stored).map_err(|why| format!("the node's disk {why}"))
+}
+
+/// Returns the revocations that would survive a power loss, if the node has a disk.
+pub(super) fn stored_revocations(run: &Run, node: &Instance) -> Option<Vec<Revocation>> {
+    let records = newest(run.disk(node.member)?.durable_records());
+    let active = records.into_values().filter(|record| record.value.is_some());
+    Some(active.filter_map(|record| Revocation::from_key(&record.key)).collect())
 }
 
 /// Checks the running node that must have the change.

@@ -1,7 +1,7 @@
 //! Starts simulated nodes, both full and gossip-only.
 
 use super::boot::{PORTS, StartAs, VALID};
-use super::{Exit, Instance, Phase, Run};
+use super::{Instance, Phase, Run};
 use crate::case::{Fault, Join, Member, Role};
 use crate::gossip::{GENERATION, Order, Peer};
 use crate::kernel::{Location, MachineId, ProcessId};
@@ -234,37 +234,32 @@ impl Run {
         })
     }
 
-    /// Returns whether a node has certainly started with its cluster's rules on its disk
-    /// (`spec/objects.md#nodes-that-wait`).
-    pub(crate) fn has_stored_rules(&self, node: &Instance) -> bool {
-        let earlier = || {
-            let nodes = self.instances.of(Role::Node);
-            nodes
-                .filter(|old| old.member == node.member && old.number < node.number && !old.foreign)
-        };
-        self.case.shape.disk
-            && earlier().any(|old| self.views.ready_at(old).is_some())
-            && !earlier().any(|old| old.exit == Some(Exit::Drained))
+    /// Returns the nodes that a starting node may wait for if it finds no ready peer
+    /// (`spec/objects.md#nodes-that-wait`). Only a node with a disk remembers more than its seeds.
+    pub(crate) fn needed_nodes(&self, has_restarted: bool) -> Vec<Member> {
+        let mut needed = self.seeds();
+        if self.case.shape.disk && has_restarted {
+            needed.extend(self.instances.of(Role::Node).map(|node| node.member));
+        }
+        needed
     }
 
-    /// After `heal`, starts the seeds that are down if no running node has the cluster's rules, as
-    /// an operator must. The nodes would otherwise wait for those seeds forever.
+    /// After `heal`, starts the needed nodes that are down if no running node has the cluster's
+    /// rules, as an operator must. The nodes would otherwise wait for them forever.
     pub(super) fn restore_needed_seeds(&mut self) {
         if self.phase != Phase::Healed || self.case.shape.gossip_only {
             return;
         }
         let is_waiting = |node: &&Instance| {
-            node.stop_requested.is_none()
-                && !self.node(node).is_some_and(ControlPlane::is_ready)
-                && !self.has_stored_rules(node)
+            node.stop_requested.is_none() && !self.node(node).is_some_and(ControlPlane::is_ready)
         };
         let nodes = crate::check::gossipers::running(self);
         if nodes.is_empty() || !nodes.iter().all(is_waiting) {
             return;
         }
-        for seed in self.seeds() {
-            if self.instances.current(seed).is_none() {
-                self.boot(seed, StartAs::Own);
+        for host in self.needed_nodes(true) {
+            if self.instances.current(host).is_none() {
+                self.boot(host, StartAs::Own);
             }
         }
     }

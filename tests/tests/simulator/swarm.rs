@@ -56,7 +56,12 @@ fn swarm_reaches_every_coverage_point_without_violations() {
     let (run, all) = sometimes::play(rolling, Trace::default());
     assert!(run.violation().is_none() && all.has(Point::DrainForwarded), "{all:?}");
     let all = Mutex::new(all);
-    let unjudged = Mutex::new(pico_sim::check::invariants());
+    // They also rarely make a change before an outage of all nodes.
+    let outage = scenario::find(Path::new("missed-revocation")).expect("the scenario exists");
+    let verdicts = Run::play(outage, Trace::default()).verdicts.report();
+    let mut unjudged = pico_sim::check::invariants();
+    unjudged.retain(|invariant| !verdicts.has_judged(invariant.number));
+    let unjudged = Mutex::new(unjudged);
     let missed = || {
         let all = all.lock().expect("no other thread has panicked");
         let points = Point::ALL.iter().filter(|point| !all.has(**point));
