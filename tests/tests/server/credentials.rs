@@ -116,6 +116,27 @@ fn history(rig: &mut Rig, endpoint: &str) -> String {
 }
 
 #[test]
+fn connect_credential_reaches_only_the_private_endpoints_that_it_names_or_serves() {
+    for (body, is_agents_token, is_admitted) in [
+        ("", false, false),
+        (r#"{"endpoints": null, "plain_names": true}"#, false, false),
+        ("", true, true),
+        (r#"{"endpoints": "acme-db"}"#, false, true),
+        (r#"{"endpoints": "acme-*"}"#, false, true),
+        (r#"{"scope": "manage"}"#, false, true),
+    ] {
+        let rig = &mut node(0, &[Port::Admin, Port::Upstream]);
+        let (client, _) = create(rig, body);
+        let token = if is_agents_token { client.clone() } else { create(rig, "").0 };
+        let mut agent = online(rig, "acme-db/tcp/private", &token);
+        let headers = format!("host: acme-db\r\nproxy-authorization: Bearer {client}");
+        rig.ask(0, &format!("CONNECT acme-db:1 HTTP/1.1\r\n{headers}\r\n\r\n"));
+        agent.pump(rig);
+        assert_eq!(agent.called.len(), usize::from(is_admitted), "{body} {is_agents_token}");
+    }
+}
+
+#[test]
 fn credential_allows_only_its_endpoints_and_its_scope() {
     let rig = &mut node(0, &ALL);
     let (narrow, _) = create(rig, r#"{"endpoints": ["acme-a"]}"#);

@@ -15,6 +15,8 @@ pub struct Principal {
     /// Whether the token is a credential that also covers the names without a tenant. Its grant
     /// then matches every name, and the registry withholds the names of other tenants.
     pub covers_plain_names: bool,
+    /// Whether the token reaches only those private endpoints whose agent has the same token.
+    pub own_private_only: bool,
     /// Whether one of the cluster's keys other than the first has signed the token.
     pub has_old_key: bool,
 }
@@ -37,7 +39,7 @@ pub enum Role {
 impl Principal {
     /// Creates a holder without plain names.
     pub const fn new(role: Role, grant: Grant) -> Self {
-        Self { role, grant, covers_plain_names: false, has_old_key: false }
+        Self { role, grant, covers_plain_names: false, own_private_only: false, has_old_key: false }
     }
 
     /// Returns the tenant's name, if the token is a credential.

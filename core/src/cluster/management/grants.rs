@@ -59,7 +59,8 @@ pub enum CredentialError {
 impl CredentialCheck<'_> {
     /// Verifies the token of a credential, and returns what it allows.
     pub fn verify(&self, token: &[u8]) -> Result<Principal, CredentialError> {
-        let Claims { tenant, id, issued } = Claims::read(token).ok_or(CredentialError::Unknown)?;
+        let Claims { tenant, id, issued, own_private_only } =
+            Claims::read(token).ok_or(CredentialError::Unknown)?;
         let registry = self.registry.ok_or(CredentialError::NotYetReplicated)?;
         let key = credential_prefix(&tenant) + &id;
         // The errors do not depend on the tenant, so a made-up token reveals no tenant's name.
@@ -91,6 +92,7 @@ impl CredentialCheck<'_> {
             let grant = self.grant(tenant, &id, credential);
             Ok(Principal {
                 covers_plain_names: credential.plain_names,
+                own_private_only,
                 ..Principal::new(role, grant)
             })
         }

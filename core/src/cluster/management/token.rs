@@ -29,6 +29,10 @@ pub(super) struct Claims {
     pub(super) id: String,
     #[serde(rename = "iat")]
     pub(super) issued: u64,
+    /// Whether the token reaches only those private endpoints that it serves itself. The claim is
+    /// not in the credential's record, from which a node of 0.1.6 would drop it.
+    #[serde(default)]
+    pub(super) own_private_only: bool,
 }
 
 impl Claims {
@@ -47,6 +51,7 @@ pub fn is_credential(token: &[u8]) -> bool {
 pub(crate) fn generate(
     (tenant, id): (&str, &str),
     credential: &Credential,
+    own_private_only: bool,
     unix: u64,
     rng: &mut Rng,
 ) -> String {
@@ -62,6 +67,9 @@ pub(crate) fn generate(
     });
     if let (Some(claims), Some(expires)) = (claims.as_object_mut(), credential.expires) {
         claims.insert("exp".into(), expires.into());
+    }
+    if own_private_only && let Some(claims) = claims.as_object_mut() {
+        claims.insert("own_private_only".into(), true.into());
     }
     let secret = [(); 4].map(|()| rng.next_u64().to_le_bytes());
     let encode = |bytes: &[u8]| BASE64URL_NOPAD.encode(bytes);

@@ -89,9 +89,23 @@ impl Access {
         &self.grant().name
     }
 
+    /// Returns the digest with which the token's holder calls a private endpoint.
+    pub(in crate::node) fn client_digest(&self) -> String {
+        let user = self.user_digest();
+        match self.principal.credential_key().filter(|_| self.principal.own_private_only) {
+            Some(key) => HEXLOWER.encode(&Blake2s256::digest(format!("{user}\n{key}"))),
+            None => user,
+        }
+    }
+
+    /// Returns whether a private endpoint whose agent has this token admits a client's digest.
+    pub(in crate::node) fn admits_client(&self, digest: &[u8]) -> bool {
+        digest == self.user_digest().as_bytes() || digest == self.client_digest().as_bytes()
+    }
+
     /// Returns a digest that all tokens with the same issuer and subject share. A token without a
     /// subject is a user of its own.
-    pub(in crate::node) fn user_digest(&self) -> String {
+    fn user_digest(&self) -> String {
         let Grant { id, subject, name, .. } = self.grant();
         let owner = if name.is_empty() { id } else { subject };
         let issuer = self.grant().subject_namespace();

@@ -57,7 +57,13 @@ pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let id = new_id(tx, &name)?;
     let key = credential_prefix(&name) + &id;
     let obsolete = require_capacity(tx, &name)?;
-    let token = token::generate((&name, &id), &credential, tx.request.received_at, tx.rng);
+    // A token for an agent or a CI job must not open the tenant's other private endpoints, unless
+    // its creator has named them.
+    let body = Body::parse(&tx.request.body)?;
+    let names_endpoints = body.has("endpoints") && !body.is_null("endpoints");
+    let own_private_only = credential.effective_scope() == Scope::Connect && !names_endpoints;
+    let unix = tx.request.received_at;
+    let token = token::generate((&name, &id), &credential, own_private_only, unix, tx.rng);
     credential.hash = token::hash(token.as_bytes());
     let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
     tx.check_preconditions(&entry)?;

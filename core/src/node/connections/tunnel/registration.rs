@@ -63,7 +63,7 @@ impl Registration {
     /// Removes the user from the headers of a TCP call, and returns whether that user may connect.
     pub(super) fn admit_user(&self, fields: &mut Fields) -> bool {
         let is_owner = |(_, lease): &(Token, Lease)| {
-            fields.get(rules::USER_HEADER) == Some(lease.access().user_digest().as_bytes())
+            fields.get(rules::USER_HEADER).is_some_and(|user| lease.access().admits_client(user))
         };
         let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
         // A node of 0.1.6 at security level 1 verifies a client's token, but does not mark the call.

@@ -177,6 +177,8 @@ impl Row for Credential {
 const HELP: &str = "\
 The cluster stores only a hash of each token. If the output is not a terminal, create prints only
 the token. To rotate a credential, create a new one, give it to the agent, and delete the old one.
+With the scope connect, a token reaches a private endpoint only if --endpoint names that endpoint,
+or if the endpoint's agent has the same token.
 
 Examples:
   (umask 077; pico credential create acme --endpoint acme-api > acme.token)

@@ -41,7 +41,7 @@ const createCredential = (tenant) => openForm({
       read: "Read: only see status and settings",
       manage: "Manage: connect, read and change settings",
     }),
-    inputField("Endpoints", { name: "endpoints", placeholder: `${tenant}, ${tenant}-*` }, "Only for the scope connect. Leave empty for all."),
+    inputField("Endpoints", { name: "endpoints", placeholder: `${tenant}, ${tenant}-*` }, "Only for the scope connect. Leave empty for all but the private endpoints of other tokens."),
     inputField("Lifetime in days", { name: "days", type: "number", min: 1, placeholder: "Unlimited" }),
   ],
   submit: ({ description, scope, endpoints, days }) => send("POST", objectPath("tenants", tenant, "credentials"),

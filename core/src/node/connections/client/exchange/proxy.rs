@@ -54,7 +54,7 @@ impl Exchange {
             CallKind::Tcp(mut head) => {
                 if let Some(access) = access {
                     head.fields
-                        .push(rules::USER_HEADER.as_bytes(), access.user_digest().as_bytes());
+                        .push(rules::USER_HEADER.as_bytes(), access.client_digest().as_bytes());
                 }
                 if let Some(admitted) = &call.admitted {
                     admitted.forwarded.write(&mut head.fields);

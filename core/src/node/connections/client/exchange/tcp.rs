@@ -127,8 +127,8 @@ impl Exchange {
     }
 }
 
-const PRIVATE_MESSAGE: &str =
-    "this endpoint is private: it requires a token of the user who exposes it";
+const PRIVATE_MESSAGE: &str = "this endpoint is private: it requires a token of the user who exposes it; a credential with \
+     the scope connect must name it with --endpoint";
 const SERVES_HTTP_MESSAGE: &str =
     "this endpoint serves HTTP, not TCP: send an HTTP request, or expose it with pico agent tcp";
 const SERVES_TCP_MESSAGE: &str =
