@@ -3,6 +3,7 @@
 use super::merge::{difference, merge};
 use super::{Case, Config, Fault, Span};
 use crate::explain::describe;
+use pico_io::sys::overwrite;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -69,9 +70,16 @@ impl Case {
     /// Writes the case to a file in the format that [`load`](Self::load) reads.
     ///
     /// # Errors
-    /// Fails if the file cannot be written.
+    /// Fails if the file cannot be written, or has other contents than a case.
     pub fn save(&self, path: &Path) -> Result<(), CaseError> {
+        Self::check_replaceable(path)?;
         fs::write(path, self.text()).map_err(|error| file(path, error))
+    }
+
+    /// Fails if a file exists, and has other contents than a case.
+    pub(crate) fn check_replaceable(path: &Path) -> Result<(), CaseError> {
+        let is_case = |text: &str| Self::deserialize_text(text).is_ok();
+        overwrite::check(path, "a case", is_case).map_err(|error| file(path, error))
     }
 
     /// Serializes the case as YAML.

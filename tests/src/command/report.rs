@@ -9,6 +9,7 @@ use crate::kernel::Trace;
 use crate::report;
 use crate::run::Run;
 use clap::Args;
+use pico_io::sys::overwrite;
 use serde_json::json;
 use std::fs;
 use std::path::PathBuf;
@@ -28,14 +29,16 @@ impl Report {
     pub(super) fn execute(self, context: &Context) -> Result<Verdict, CommandError> {
         crash::install_hook(context.json);
         let case = self.choice.case(context)?;
+        let path = self.output.display().to_string();
+        let wrong = |error| CaseError::File { path: path.clone(), error };
+        let is_report = |text: &str| text.contains("<title>pico-sim report</title>");
+        overwrite::check(&self.output, "a report", is_report).map_err(wrong)?;
         let args = self.choice.args();
         let seed = case.seed;
         let failure = Failure { seed, revision: context.revision, args, subcommand: "run" };
         let play = || Run::play(case, Trace::recorded());
         let run = with_progress(|| crash::run_or_exit(&failure, play));
         let page = report::page(&run, context.revision);
-        let path = self.output.display().to_string();
-        let wrong = |error| CaseError::File { path: path.clone(), error };
         fs::write(&self.output, &page).map_err(wrong)?;
         let violation = run.violation();
         let text = || {

@@ -39,7 +39,8 @@ impl Shrink {
             let path = self.output.display().to_string();
             return Err(CaseError::File { path, error }.into());
         }
-        let scratch = Scratch(self.output.with_extension("try"));
+        Case::check_replaceable(&self.output)?;
+        let scratch = Scratch(self.output.with_extension(format!("try-{}", std::process::id())));
         let found = FailureSignature::of(&case, &scratch.0)?;
         if found == FailureSignature::Not {
             let why = format!("{}, so there is nothing to shrink", super::run::held(&case));

@@ -192,6 +192,18 @@ fn explain_traces_the_request_of_a_violation() {
 }
 
 #[test]
+fn output_does_not_replace_another_kind_of_file() {
+    let file = temp_file("server-configuration.yaml");
+    let configuration = "proxy: { agents: true }\n";
+    std::fs::write(&file, configuration).expect("the directory is writable");
+    for command in ["run", "shrink", "report"] {
+        let output = sim(&[command, "--scenario", "calm", "-o", as_text(&file)]);
+        assert_eq!(code(&output), 2, "{output:?}");
+        assert_eq!(std::fs::read_to_string(&file).expect("the file exists"), configuration);
+    }
+}
+
+#[test]
 fn report_is_a_self_contained_html_page() {
     let page = temp_file("report.html");
     let output = sim_seeded(&["report", "--seed", "6", "-o", as_text(&page), "--json"]);

@@ -12,6 +12,7 @@ pub(crate) mod last_write;
 pub mod listen;
 pub(crate) mod memory;
 pub(crate) mod notsent_lowat;
+pub mod overwrite;
 pub mod platform;
 pub mod private;
 pub mod receive_limit;

@@ -10,7 +10,7 @@ use std::path::Path;
 /// its owner.
 pub(super) fn write_atomically(file: &Path, text: &str, secret: bool) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
-    new.push(".new");
+    new.push(".pico-new");
     // Remove any temporary file left by a previous run that was killed.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -17,6 +17,7 @@ use pico_io::log;
 use pico_io::parse::address::format_host_port;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
+use pico_io::sys::overwrite;
 use pico_io::sys::platform::Platform;
 use pico_io::sys::shell::Shell;
 use std::fmt::Write as _;
@@ -109,6 +110,12 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(file) = [&cert, &key].into_iter().find(|file| !replaces && file.exists()) {
         let why = "already exists; use --force to overwrite it";
         return Err(Refusal(format!("{} {why}", file.display())).into());
+    }
+    for (file, kind, label) in
+        [(&cert, "a certificate", "CERTIFICATE-----"), (&key, "a private key", "PRIVATE KEY-----")]
+    {
+        let checked = overwrite::check(file, kind, |text| text.contains(label));
+        checked.map_err(|error| file_error(file, &error))?;
     }
     let authority = load_ca(&dir, &mut output)?;
     let days = matches.get_one::<u64>(DAYS_ARG).copied().unwrap_or(365);

@@ -16,6 +16,7 @@ use pico_io::driver::process::random_bytes;
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
+use pico_io::sys::overwrite;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -28,7 +29,7 @@ type RequiredVersions = BTreeMap<(Kind, Arc<[u8]>), u64>;
 
 pub(super) fn commands() -> [Command; 2] {
     let file = |help| positional_arg("file", help).value_hint(ValueHint::FilePath);
-    let force = flag("force", "Replace the file even if it has data that the node lacks");
+    let force = flag("force", "Replace a backup even if it has data that the node lacks");
     let save = [
         file("File to write, or - for standard output").value_parser(creatable_path_parser()),
         force,
@@ -59,10 +60,11 @@ pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
         return Ok(());
     };
     let name = path.display();
+    let failure = |why: io::Error| io::Error::other(format!("cannot save {name}: {why}"));
+    overwrite::check(path, "a backup", backup_file::has_header).map_err(failure)?;
     let is_replacing = path.is_file() && !matches.get_flag("force");
     let required = is_replacing.then_some(path).and_then(required_records).unwrap_or_default();
-    let summary = replace_file(path, |file| export(session, file, required))
-        .map_err(|why| io::Error::other(format!("cannot save {name}: {why}")))?;
+    let summary = replace_file(path, |file| export(session, file, required)).map_err(failure)?;
     let text = format!("Saved {} records to {name}. Keep the file secret.", summary["records"]);
     output::print(matches, &summary, &text)
 }

@@ -42,7 +42,7 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
     // Another kind of file can be huge or endless.
     let mut bytes = Vec::new();
     input.take(HEADER_MAX_BYTES).read_to_end(&mut bytes)?;
-    if !String::from_utf8_lossy(&bytes).replace('\0', "").contains(FORMAT_KEY) {
+    if !has_header(&String::from_utf8_lossy(&bytes)) {
         return Err(io::Error::other(NOT_A_BACKUP_MESSAGE));
     }
     input.read_to_end(&mut bytes)?;
@@ -66,6 +66,13 @@ pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
         return Err(io::Error::other(DAMAGED_MESSAGE));
     }
     Ok(pages)
+}
+
+/// Returns whether a file starts like a backup, in UTF-8 or UTF-16.
+pub(super) fn has_header(start: &str) -> bool {
+    // This drops a byte order mark, white space, and the zeros of UTF-16.
+    let text: String = start.chars().filter(char::is_ascii_graphic).collect();
+    text.starts_with(&format!("{{\"{FORMAT_KEY}\""))
 }
 
 pub(super) fn page_records(page: &Value) -> io::Result<Vec<Record>> {
