@@ -146,9 +146,7 @@ impl Change {
         };
         match self {
             Self::Rule(pattern, Some(rule)) | Self::Exception(pattern, rule) => {
-                let old = before.managed_rules.get(pattern);
-                let was_denied = old.is_some_and(|old| old.denied == Some(visit.client));
-                matches(pattern) && (names_visitor(rule) || was_denied && rule.denied.is_some())
+                matches(pattern) && names_visitor(rule)
             }
             Self::File(rules) => {
                 let mut removed = before.file_rules.iter().filter(|old| !rules.contains(old));

@@ -157,6 +157,23 @@ fn exemptions_that_replace_inherited_ones_are_reported() {
 }
 
 #[test]
+fn lifting_a_ban_needs_confirmation() {
+    for name in ["acme-a", "acme-*"] {
+        let site = &mut Deployment::new(1);
+        site.start(listener("acme-a", "public"));
+        let mut deny = |networks: &str| {
+            let body = json!({ "deny-networks": networks }).to_string();
+            site.call(&format!("PUT /rules/{name}"), &body).0
+        };
+        assert_eq!(deny("192.0.2.7"), 201);
+        assert_eq!(deny("198.51.100.7"), 409);
+        assert_eq!(deny("192.0.2.7, 198.51.100.7"), 200);
+        assert_eq!(deny("192.0.2.0/24, 198.51.100.7"), 200);
+        assert_eq!(deny("192.0.2.0/25, 198.51.100.7"), 409);
+    }
+}
+
+#[test]
 fn dropping_a_protected_path_needs_confirmation() {
     let site = &mut Deployment::new(1);
     site.ok("PUT /rules/acme-a", r#"{"users": ["ann:secret"], "protected-paths": "/a"}"#);

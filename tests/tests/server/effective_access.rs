@@ -188,7 +188,7 @@ fn lost_bans_and_passwords_are_named() {
     online(rig, "");
     ok(rig, "PUT /rules/acme-*", PASSWORD);
     ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": ["10.0.0.1", "192.0.2.7"]}"#);
-    let response = ok(rig, "PUT /rules/acme-a", r#"{"deny-networks": "10.0.0.0/8"}"#);
+    let response = ok(rig, "PUT /rules/acme-a?confirm=true", r#"{"deny-networks": "10.0.0.0/8"}"#);
     assert!(response.to_string().contains("covers 192.0.2.7/32"), "{response}");
     let response = ok(rig, "DELETE /rules/acme-*?confirm=true", "");
     assert!(response.to_string().contains("acme-a: password -> anyone"), "{response}");

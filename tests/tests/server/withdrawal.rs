@@ -147,7 +147,11 @@ fn rule_ends_tcp_connections_and_udp_flows() {
         let (flow, _) = udp.called(rig);
         udp.interim(rig, flow, 101, &[("upgrade", "pico-udp")]);
         ok(rig, "PUT /rules/b", rule);
-        ok(rig, "PUT /rules/a", r#"{"access": "public", "deny-networks": "192.0.2.8"}"#);
+        ok(
+            rig,
+            "PUT /rules/a?confirm=true",
+            r#"{"access": "public", "deny-networks": "192.0.2.8"}"#,
+        );
         assert_eq!(rig.calls(), 3);
         ok(rig, "PUT /rules/a?confirm=true", rule);
         assert!(clients.iter().all(|client| rig.closed.contains(client)), "{rule}");

@@ -389,7 +389,8 @@ impl RuleKeys {
             field(if field(self).is_empty() { previous } else { self }).clone()
         };
         let credentials = if self.access.is_some() { self } else { previous };
-        // A new list names the paths to protect, and not those that it drops.
+        // A new list names the paths to protect or the networks to deny, and not those that it drops.
+        let deny_networks = [&previous.deny_networks[..], &self.deny_networks].concat();
         let protected_paths = [&previous.protected_paths[..], &self.protected_paths].concat();
         Self {
             access: credentials.access,
@@ -401,7 +402,7 @@ impl RuleKeys {
             methods: list(|keys| &keys.methods),
             paths: list(|keys| &keys.paths),
             networks: list(|keys| &keys.networks),
-            deny_networks: list(|keys| &keys.deny_networks),
+            deny_networks,
             inherit: previous.inheritance() != Inheritance::Off,
             ..self.clone()
         }
