@@ -512,6 +512,6 @@
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: side-effect-needs-no-confirmation
   file: core/src/node/api/management/access_review.rs
-  find: "!tx.command.is_confirmed"
-  replace: "false"
+  find: "if !tx.command.is_confirmed {"
+  replace: "if false {"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }

@@ -207,7 +207,7 @@ class OtherServers(unittest.TestCase):
         token = run(
             PICO, "token", "create", "shop", "--subject=leaked", "--keys-file", keys
         ).strip()
-        old[0].execute("revoke", "subject", "leaked")
+        old[0].execute("revoke", "subject", "leaked", "--yes")
         apiserver.request("DELETE", f"{release.api}/pods")
         until("the pods to exit", lambda: all(pod.process.poll() is not None for pod in old))
         release.wait_for_pods(3)

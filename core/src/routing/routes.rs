@@ -168,7 +168,10 @@ impl Routes {
     }
 
     /// Iterates over the endpoint IDs that start with `prefix`, without a scan of the others.
-    pub(crate) fn ids_with_prefix(&self, prefix: &EndpointId) -> impl Iterator<Item = &EndpointId> {
+    pub(crate) fn ids_with_prefix<'a>(
+        &'a self,
+        prefix: &EndpointId,
+    ) -> impl Iterator<Item = &'a EndpointId> + use<'a> {
         let firsts = RouteKey::for_all_protocols(prefix);
         self.shards().filter(|shard| !shard.is_empty()).flat_map(move |shard| {
             firsts.clone().into_iter().flat_map(move |first| {

@@ -58,6 +58,10 @@ fn revocation_propagates_to_all_nodes_and_spares_newer_tokens(on: Pair) {
     let file = folder.write("token", &token("pico-upstream", 0));
     let mut agent = agent(on.agent, &first, &service, &file);
     wait_for(&mut agent, " online ");
+    until("the other node to know the subject", || {
+        let listed = operate(on.agent, &second, &folder, &["status", "agents", "--json"]);
+        listed.stdout.concat().contains("ci:Build")
+    });
     let ended = operate(on.agent, &second, &folder, &["revoke", "subject", "ci:Build"]);
     assert!(ended.status.success(), "{ended:?}");
     assert!(ended.stdout[0].contains("ci:Build"), "{ended:?}");
@@ -113,14 +117,14 @@ fn revocations_file_persists_revocations_across_a_restart(on: &Runtime) {
     };
     let mut server = Server::start(on, &args);
     assert_eq!(ask(&server, old()), "no_upstream");
-    let ended = operate(on, &server, &folder, &["revoke", "endpoint", "A"]);
+    let ended = operate(on, &server, &folder, &["revoke", "endpoint", "A", "--yes"]);
     assert!(ended.status.success(), "{ended:?}");
     until("the endpoint to be rejected", || ask(&server, old()) == "forbidden");
     assert_eq!(ask(&server, 0), "no_upstream");
     server.process.kill();
     let server = Server::start(on, &args);
     until("the endpoint to be rejected", || ask(&server, old()) == "forbidden");
-    let ended = operate(on, &server, &folder, &["revoke", "token", "T1"]);
+    let ended = operate(on, &server, &folder, &["revoke", "token", "T1", "--yes"]);
     assert!(ended.status.success(), "{ended:?}");
     until("the token to be rejected", || ask(&server, 0) == "unauthenticated");
 }
@@ -144,7 +148,7 @@ fn revocations_survive_a_restart_of_all_nodes_with_a_state_dir(on: &Runtime) {
     wait_for(&mut second.process, "ready");
     let old =
         sign(&json!({"aud": "pico-proxy", "jti": "T2", "exp": now() + 600, "endpoints": ["a"]}));
-    let ended = operate(on, &first, &folder, &["revoke", "token", "T2"]);
+    let ended = operate(on, &first, &folder, &["revoke", "token", "T2", "--yes"]);
     assert!(ended.status.success(), "{ended:?}");
     wait_for(&mut second.process, "T2");
     stop(first);

@@ -157,7 +157,8 @@ fn revoking_a_token_resets_its_connections(on: &'static Runtime) {
         .map(|subject| connect(server.proxy, &service, &token("pico-proxy", subject)));
     let file = folder.write("admin", &token("pico-admin", "operator"));
     let url = format!("http://{}", server.admin);
-    let ended = on.run(&["revoke", "subject", "ann", "--url", &url, "--token-file", &file]).wait();
+    let ended =
+        on.run(&["revoke", "subject", "ann", "--yes", "--url", &url, "--token-file", &file]).wait();
     assert!(ended.status.success(), "{ended:?}");
     revoked.iter().for_each(assert_reset);
     (&other[0]).write_all(b"x").unwrap();

@@ -23,7 +23,7 @@ fn subject(name: &str, until: u32) -> Revocation {
 
 /// Returns the input for an operator's request to apply `revocation`.
 pub(crate) fn request(revocation: Revocation) -> Input<Message> {
-    edit(Edit::Add { revocation, tunnels: 0, issuers: [].into() })
+    edit(Edit::Add { revocation, tunnels: 0, issuers: [].into(), checks_name: false })
 }
 
 /// Returns the input for an operator's request to remove the revocations of a subject.

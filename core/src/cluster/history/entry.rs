@@ -128,5 +128,10 @@ pub(super) fn truncated(text: &str) -> String {
     text.get(..text.floor_char_boundary(TEXT_MAX)).unwrap_or_default().into()
 }
 
+/// Returns the [owner](Agent::owner_hash) of the agents with this subject.
+pub(super) fn subject_hash(subject: &str) -> u64 {
+    fnv1a(truncated(subject).as_bytes())
+}
+
 /// The maximum length of a stored text, in bytes.
 pub(super) const TEXT_MAX: usize = 255;

@@ -26,6 +26,8 @@ pub struct StatusQuery {
     pub(in crate::node) format: Format,
     /// For a revocation that names no issuer: the issuers of the tunnels that it would close.
     pub(in crate::node) affected_issuers: Option<BTreeSet<TokenName>>,
+    /// For a revocation: whether to refuse a name that the cluster does not know.
+    pub(in crate::node) checks_name: bool,
     pub(crate) worker_parts: BTreeMap<WorkerId, WorkerData>,
     /// The control plane's part, and the number of worker parts to expect.
     pub(crate) control_plane_part: Option<(ControlPlaneData, u16)>,
@@ -47,6 +49,7 @@ impl StatusQuery {
             tenant: None,
             format: Format::Prometheus,
             affected_issuers: None,
+            checks_name: false,
             worker_parts: BTreeMap::new(),
             control_plane_part: None,
             is_outside_tenant: false,
@@ -106,7 +109,8 @@ impl StatusQuery {
         let Query::Revoke(revocation) = &self.query else { return None };
         let tunnels = merge_tunnel_pages(self.worker_parts.clone(), 0, 0).total;
         let issuers = self.affected_issuers.clone().unwrap_or_default();
-        Some(Edit::Add { revocation: revocation.clone(), tunnels, issuers })
+        let checks_name = self.checks_name;
+        Some(Edit::Add { revocation: revocation.clone(), tunnels, issuers, checks_name })
     }
 
     /// Merges the parts into the response.

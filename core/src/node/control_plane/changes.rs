@@ -159,6 +159,9 @@ impl ControlPlane {
                 Ok(edit) => edit,
                 Err(refusal) => return self.io.respond(request.id, refusal),
             };
+        if let Err(refusal) = self.revocations.check_name(&edit, self.access()) {
+            return self.io.respond(request.id, refusal);
+        }
         let (action, object) = revocations::audit_text(&edit);
         let before = self.records.summary();
         let is_removal = matches!(edit, Edit::Remove(..));

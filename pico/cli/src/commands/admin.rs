@@ -46,8 +46,10 @@ pub(super) struct Session {
     credentials: Credentials,
     /// What to do if the port is unreachable.
     unreachable_hint: String,
-    /// Whether the user accepts in advance that a request widens access as a side effect.
+    /// Whether the user has answered every question in advance, with `--yes`.
     pub(super) is_confirmed: bool,
+    /// Whether the node should refuse a change whose names look mistyped.
+    pub(super) checks_names: bool,
 }
 
 /// An error response of a node.
@@ -153,6 +155,7 @@ impl Session {
             credentials: target.credentials,
             unreachable_hint: hint,
             is_confirmed: false,
+            checks_names: false,
         })
     }
 
@@ -193,7 +196,8 @@ impl Session {
     ) -> io::Result<String> {
         let content_type = body.as_ref().map(|_| ("Content-Type", "application/json"));
         let mut request = self.build_request(method, target);
-        for (name, value) in header.into_iter().chain(content_type) {
+        let preference = self.checks_names.then_some(("Prefer", "handling=strict"));
+        for (name, value) in header.into_iter().chain(content_type).chain(preference) {
             request = request.and_then(|request| request.header(name, value));
         }
         let request =

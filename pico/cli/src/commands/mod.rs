@@ -9,6 +9,7 @@ mod cert;
 mod cluster;
 mod completions;
 mod config;
+mod confirmation;
 mod daemon;
 mod demo;
 mod doctor;

@@ -1,11 +1,12 @@
 //! `pico revoke` and `pico disconnect`: revoke tokens or close tunnels on all nodes.
 
 use super::admin::{self, Session};
-use super::cert::shell_quote_path;
-use super::manage::requests::get_if_exists;
+use super::confirmation::{self, confirmation_flag};
+use super::manage::requests::{parse, send_unconditional};
 use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
+use http::Method;
 use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT_SECONDS, contains_jwt};
 use pico_io::admin::json::{Endpoint, Revocation};
 use pico_io::admin::receipt::{Propagation, RemovalReceipt, RevocationReceipt};
@@ -18,6 +19,7 @@ use pico_io::parse::secret::read_line_or_invite;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::platform::Platform;
+use serde_json::Value;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
@@ -46,7 +48,7 @@ pub(super) fn command() -> Command {
         .about("Revoke tokens on all nodes immediately")
         .after_help(HELP)
         .subcommand_required(true)
-        .subcommands(revoke.map(|command| command.arg(lasts.clone())))
+        .subcommands(revoke.map(|command| command.args([lasts.clone(), confirmation_flag()])))
         .subcommand(remove)
 }
 
@@ -95,6 +97,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         return Err(Refusal(why.into()).into());
     }
     let mut session = Session::open::<P>(matches)?;
+    session.is_confirmed = confirmation::is_given(matches);
+    // The ID of a token that was given in full cannot be mistyped.
+    session.checks_names = targets.iter().all(|target| target.claims.is_none());
     let mut result = Ok(());
     // A failure for one token of an invite must not leave the other token valid.
     for target in &targets {
@@ -186,42 +191,6 @@ impl<'a> Target<'a> {
         Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
     }
 
-    /// Returns whether the name is that of a tenant, which proves on any node that it is no typo.
-    fn is_tenant(&self, session: &mut Session) -> bool {
-        let path = format!("/tenants/{}", percent_encode(&self.name));
-        self.kind == "subject" && get_if_exists(session, &path).is_ok_and(|found| found.is_some())
-    }
-
-    /// Returns the warning for a name that matches no tunnel, with what the user may have meant.
-    fn unmatched_warning(&self) -> String {
-        let user = self.name.split_once('@').map(|(user, _)| user);
-        let subject = shell_quote_path(Path::new(user.unwrap_or(&self.name)));
-        let advice = match (self.kind, user) {
-            ("token", None) if self.name.contains(['.', '/']) => {
-                "no such file exists, so the argument was used as a token ID; check the path".into()
-            }
-            ("token", _) => format!("if you meant a user, run pico revoke subject {subject}"),
-            ("subject", Some(_)) => {
-                return format!(
-                    "any browser sessions with this address have ended, but the user can log in \
-                     again unless the allow list or the provider prevents it; if you meant the \
-                     profile of an invited user instead, its subject is {subject}"
-                );
-            }
-            ("subject", None) => {
-                "no tenant has this name either, so check the name with pico status agents, unless \
-                 it is a browser user or a client"
-                    .into()
-            }
-            _ => "check the name with pico status agents".into(),
-        };
-        format!(
-            "no tunnel on this node matched the {} {}, although other nodes of a cluster may have \
-             closed some; {advice}",
-            self.kind, self.name
-        )
-    }
-
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
     fn ineffective_warning(&self, extent: Option<&Propagation>) -> Option<&'static str> {
         let open = &extent?.open_ports;
@@ -265,9 +234,8 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
         let _ = write!(path, "&lasts={lasts}");
     }
     let sent = Clock::unix_now();
-    let answer = session.post(&path)?;
-    let RevocationReceipt { revocation, tunnels, extent } =
-        serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
+    let response = send_unconditional(session, Method::POST, &path, &Value::Null)?;
+    let RevocationReceipt { revocation, tunnels, extent } = parse(&response)?;
     if let Some(why) = target.ineffective_warning(extent.as_ref()) {
         let error = format!("the revocation was recorded, but is not in effect: {why}");
         return Err(io::Error::other(error).into());
@@ -292,9 +260,6 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
          Expires: {expires}.\n",
         describe(&revocation)
     ))?;
-    if tunnels == 0 && target.claims.is_none() && !target.is_tenant(session) {
-        warn(&target.unmatched_warning());
-    }
     if u64::from(revocation.at) > Clock::unix_now() {
         let at = Clock::utc(revocation.at.into()).unwrap_or_default();
         warn(&format!("a clock is ahead, so tokens with an issue time up to {at} are revoked too"));

@@ -21,7 +21,6 @@ pico_sim::once!(
     only_the_operator_and_admins_see_the_status,
     found_configuration_selects_an_admin_port_only_on_this_machine,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
-    revoking_an_unmatched_name_suggests_a_correction,
 );
 
 /// Waits until an agent is online, and returns its endpoint.
@@ -104,7 +103,7 @@ fn invite_token_allows_only_the_users_endpoints_until_revoked(on: &'static Runti
     host.run("revoke subject alice").ok();
     refused("alice", "unauthenticated");
     refused("alice", "restart the agent");
-    laptop.log_in(&host, "alice");
+    laptop.log_in(&host, "alice --endpoint docs");
     online(&mut laptop.start("http 1"));
 }
 
@@ -151,7 +150,7 @@ fn running_forwarder_follows_only_a_login_of_the_same_user(on: &'static Runtime)
     // This token covers the endpoint too, but is another user's.
     log_in("bob");
     forwarder.wait_for("the warning", |line| line.contains("previous login").then_some(()));
-    host.run("revoke subject alice").ok();
+    host.run("revoke subject alice --yes").ok();
     until("the refusal", || !is_served());
     log_in("alice");
     until("a response with the new token", is_served);
@@ -242,7 +241,7 @@ fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
     for machine in [&laptop, &host] {
         assert!(machine.run(&explicit).err.contains("unauthenticated"));
     }
-    host.run("revoke subject ops").ok();
+    host.run("revoke subject ops --yes").ok();
     let run = laptop.run("status");
     assert!(run.code == Some(1) && run.err.contains("token of profile ops@localhost"), "{run:?}");
 }
@@ -299,23 +298,6 @@ fn invite_contains_the_configured_url_and_ca_but_no_private_key(on: &'static Run
 }
 
 const KEY: &str = "proxy.bind-addr";
-
-fn revoking_an_unmatched_name_suggests_a_correction(on: &'static Runtime) {
-    let host = Machine::new(on, "unmatched-host");
-    let _server = host.serve("localhost", "");
-    until("the admin port", || host.run("status nodes").code == Some(0));
-    for (target, hint) in
-        [("token alice", "pico revoke subject alice"), ("token carol.invite", "no such file")]
-    {
-        let run = host.run(&format!("revoke {target}"));
-        assert!(run.code == Some(0) && run.err.contains(hint), "{run:?}");
-    }
-    host.run("tenant create shop").ok();
-    for (subject, is_typo) in [("shop", false), ("shpo", true)] {
-        let run = host.run(&format!("revoke subject {subject}"));
-        assert_eq!((run.code, run.err.contains("check the name")), (Some(0), is_typo), "{run:?}");
-    }
-}
 
 fn plain_names_keep_self_service_and_status_shows_who_may_connect(on: &'static Runtime) {
     let [host, laptop] = ["plain-host", "plain-laptop"].map(|name| Machine::new(on, name));

@@ -137,7 +137,8 @@ fn invite_has_a_credential_only_if_the_node_can_store_one(on: &'static Runtime) 
     let (host, mut server) = serve(on, "durable-host", "state-dir: state");
     host.run("tenant create alice --tunnels 4").ok();
     let laptop = Machine::new(on, "durable-laptop");
-    for flags in ["--endpoint alice*", "--endpoint alice-a.eu", "--lifetime 1d", ""] {
+    host.run("invite alice --endpoint alice*").ok();
+    for flags in ["--endpoint alice-a.eu", "--lifetime 1d", ""] {
         laptop.log_in(&host, &format!("alice {flags}"));
     }
     let all = host.json("credential list alice");
@@ -276,7 +277,7 @@ fn lists_and_backups_span_several_pages(on: &'static Runtime) {
         client.send(format!("{line}\r\nhost: n\r\n{headers}\r\n\r\n{body}")).unwrap();
         assert_eq!(client.response("PUT").status, 201);
     }
-    fs::write(host.path("saved"), "older").unwrap();
+    fs::write(host.path("saved"), "").unwrap();
     host.run("backup saved").ok();
     assert_eq!(host.mode("saved"), 0o600);
     let saved = fs::read_to_string(host.path("saved")).unwrap();

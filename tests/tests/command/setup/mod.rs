@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod ci;
+mod confirmation;
 mod doctor;
 mod init;
 mod install_script;

@@ -134,7 +134,8 @@ fn removing_access_closes_websockets_on_all_nodes(on: &'static Runtime) {
     };
     let [(ann, anns_sockets), (bob, bobs_sockets)] = ["ann", "bob"].map(connect);
 
-    let ended = operate(on, &first, &rig.folder, &["revoke", "subject", "ann@example.com"]);
+    let ended =
+        operate(on, &first, &rig.folder, &["revoke", "subject", "ann@example.com", "--yes"]);
     assert!(ended.status.success(), "{ended:?}");
     for (mut socket, node) in anns_sockets.into_iter().zip(nodes) {
         socket.until_closed();

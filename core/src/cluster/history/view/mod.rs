@@ -15,7 +15,7 @@ pub(crate) use lost_endpoints::LostEndpoint;
 pub use offline::OfflineFilter;
 pub(super) use payload::{webhook_body, webhook_text_body};
 
-use super::entry::{Agent, Entry};
+use super::entry::{Agent, Entry, subject_hash};
 use super::nodes::Nodes;
 use super::summary::Summary;
 use super::{Cause, History, Millis, millis};
@@ -147,8 +147,30 @@ impl History {
         &'a self,
         tenant: &'a str,
     ) -> impl Iterator<Item = &'a EndpointId> {
-        let all = self.store.iter(TenantFilter::for_tenant(tenant));
+        self.served_endpoints_in(TenantFilter::for_tenant(tenant))
+    }
+
+    /// Iterates over the selected endpoints that have had a tunnel.
+    pub(crate) fn served_endpoints_in<'a>(
+        &'a self,
+        filter: TenantFilter<'a>,
+    ) -> impl Iterator<Item = &'a EndpointId> {
+        let all = self.store.iter(filter);
         all.filter(|(_, summary)| !summary.addresses.is_empty()).map(|(endpoint, _)| endpoint)
+    }
+
+    /// Returns whether a connected agent, or the latest agent of any endpoint, has this subject.
+    pub(crate) fn has_subject(&self, subject: &str) -> bool {
+        let owner = subject_hash(subject);
+        self.store.iter(TenantFilter::ALL).any(|(_, summary)| {
+            summary.owner == owner
+                || summary.live_entries(&self.nodes).any(|entry| entry.agent.owner_hash() == owner)
+        })
+    }
+
+    /// Returns whether the latest agent of an endpoint has this subject.
+    pub(crate) fn was_last_served_by(&self, id: &EndpointId, subject: &str) -> bool {
+        self.store.summary(id).is_some_and(|(_, summary)| summary.owner == subject_hash(subject))
     }
 
     /// Returns whether an endpoint has had a tunnel.

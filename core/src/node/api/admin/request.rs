@@ -146,6 +146,8 @@ pub enum Edit {
         tunnels: usize,
         /// The issuers of those tunnels, if the operator has named none. Several are an error.
         issuers: BTreeSet<TokenName>,
+        /// Whether to refuse a name that the cluster does not know.
+        checks_name: bool,
     },
     /// Remove all revocations of exactly this kind and name.
     Remove(Revoked, TokenName),

@@ -17,8 +17,8 @@ use crate::node::api::cluster_query::{
     percent_decoded,
 };
 use crate::node::api::management::{
-    Command, Handler, Purpose, audit, backup, credentials, domains, nodes, ports, recovery,
-    restore, rules, tenants, usage,
+    Command, Handler, Purpose, audit, backup, checks_names, credentials, domains, nodes, ports,
+    recovery, restore, rules, tenants, usage,
 };
 use crate::node::api::problems::Problems;
 use crate::node::api::status_query::StatusQuery;
@@ -355,6 +355,7 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     let disconnects = endpoint == Revoked::Tunnels;
     let mut names = Vec::new();
     let mut issuer = None;
+    let mut is_confirmed = false;
     let mut lasts =
         if disconnects { DISCONNECT_RETENTION_SECONDS } else { REVOCATION_RETENTION_SECONDS };
     for (key, value) in Parameters::from_query(target.query)?.into_pairs() {
@@ -377,6 +378,7 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
             }
             "subject" => names.push((Revoked::Subject, value)),
             "issuer" => issuer = Some(value),
+            "confirm" if !removes => is_confirmed = value.parse().or(Err(Reason::InvalidQuery))?,
             "lasts" if !removes => lasts = value.parse().unwrap_or(0),
             _ => return Err(Reason::InvalidQuery),
         }
@@ -397,6 +399,7 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     // The workers first report the tunnels that the revocation affects.
     let mut query = StatusQuery::new(Query::Revoke(Revocation::with_duration(of, name, at, lasts)));
     query.affected_issuers = (of.supports_issuer() && issuer.is_none()).then(BTreeSet::new);
+    query.checks_name = checks_names(target.head) && !is_confirmed;
     Ok(status_query_route(query, None))
 }
 

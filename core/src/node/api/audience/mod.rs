@@ -10,6 +10,7 @@ mod rule_names;
 
 pub(in crate::node) use changes::{AccessChanges, Comparison};
 pub(in crate::node) use explain::ExplainQuery;
+pub(in crate::node) use rule_names::similar_tenant;
 
 use crate::access::endpoints::EffectiveRule;
 use crate::access::endpoints::Rules;

@@ -1,17 +1,19 @@
-//! Finds the endpoint that a rule was probably meant for (`spec/audience.md`).
+//! Finds the endpoint or tenant that a name was probably meant for (`spec/audience.md`).
 
 use super::EffectiveAccess;
 use crate::access::endpoints::EndpointPattern;
 use crate::basics::prelude::*;
-use crate::routing::EndpointId;
+use crate::cluster::management::Registry;
+use crate::routing::{EndpointId, TenantFilter};
 
 impl<'a> EffectiveAccess<'a> {
-    /// Returns the endpoint that a rule names by mistake, if the rule protects no known endpoint.
-    /// The result is the endpoint of a host name, or one of the `candidates` with a similar name.
+    /// Returns the endpoint that was probably meant, if `pattern` matches no known endpoint. The
+    /// result is the endpoint of a host name, or one of the wanted `candidates` with a similar name.
     pub(in crate::node) fn likely_endpoint(
         self,
         pattern: &EndpointPattern,
         candidates: &[&EndpointId],
+        is_wanted: impl Fn(&EndpointId) -> bool,
     ) -> Option<String> {
         let name = pattern.as_str();
         let is_used = match name.parse() {
@@ -24,12 +26,12 @@ impl<'a> EffectiveAccess<'a> {
         let hosts = &self.snapshot.rules.hosts;
         hosts.endpoint_of_host(self.config.public_url.as_ref(), name).or_else(|| {
             let mut similar = candidates.iter().filter(|id| is_similar(name, id.as_str()));
-            similar.find(|id| !self.has_rule(id)).map(ToString::to_string)
+            similar.find(|id| is_wanted(id)).map(ToString::to_string)
         })
     }
 
     /// Returns whether a rule names exactly this endpoint.
-    pub(super) fn has_rule(self, id: &EndpointId) -> bool {
+    pub(in crate::node) fn has_rule(self, id: &EndpointId) -> bool {
         self.snapshot.rules.of(id).is_some_and(|rule| rule.has_rule_for_one_endpoint())
     }
 
@@ -41,6 +43,38 @@ impl<'a> EffectiveAccess<'a> {
         let all = self.routes.entries().map(|(key, _)| &key.id);
         all.take(CANDIDATES_MAX).filter(|id| is_wanted(id)).collect()
     }
+
+    /// Returns the wanted endpoints that are online or in the history, of one tenant or of all. It
+    /// considers up to [`CANDIDATES_MAX`] of each kind.
+    pub(in crate::node) fn known_endpoints(
+        self,
+        tenant: Option<&'a str>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<&'a EndpointId> {
+        let mut all: Vec<_> = match tenant.and_then(|name| name.parse::<EndpointId>().ok()) {
+            Some(prefix) => {
+                let online = self.routes.ids_with_prefix(&prefix).take(CANDIDATES_MAX);
+                online.filter(|id| id.tenant_name() == prefix.as_str()).collect()
+            }
+            None => self.online_endpoints(|_| true),
+        };
+        if let Some(history) = self.history {
+            let filter = tenant.map_or(TenantFilter::ALL, TenantFilter::for_tenant);
+            all.extend(history.served_endpoints_in(filter).take(CANDIDATES_MAX));
+        }
+        all.retain(|id| is_wanted(id.as_str()));
+        all
+    }
+}
+
+/// Returns a wanted tenant whose name differs from `name` by a typing error.
+pub(in crate::node) fn similar_tenant<'a>(
+    registry: &'a Registry,
+    name: &str,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Option<&'a str> {
+    let existing = registry.tenants.iter().filter(|(_, tenant)| tenant.exists);
+    existing.map(|(other, _)| other).filter(|other| is_typo(name, other) && is_wanted(other)).min()
 }
 
 /// Returns whether the name of a rule is a likely mistake for an endpoint ID: a typing error, the ID

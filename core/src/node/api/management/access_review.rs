@@ -1,4 +1,5 @@
-//! Reports how a request changes access, and refuses its side effects (`spec/audience.md`).
+//! Reports how a request changes access, and refuses its side effects and mistyped names
+//! (`spec/audience.md`).
 
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
@@ -9,8 +10,8 @@ use crate::node::model::snapshot::Snapshot;
 use crate::routing::TenantFilter;
 use serde_json::{Value, json};
 
-/// Fails if the objects would admit more clients after `change` than after `stated`, unless the
-/// caller has confirmed that. Call this before the first write.
+/// Fails if the objects would admit more clients after `change` than after `stated`, or as
+/// [`check_doubts`] does, unless the caller has confirmed that. Call this before the first write.
 ///
 /// Both functions edit a copy of the objects. `stated` applies only the grants that the request
 /// states. A request that never calls this function counts as stating all of its effects.
@@ -27,16 +28,25 @@ pub(super) fn check(
         change(&mut after);
         let changes = compare(tx.node.access, &tx.request.caller, [before, &baseline, &after]);
         if let Some(first) = changes.listed.first().filter(|_| changes.has_side_effects) {
-            let why = format!(
-                "nothing was changed: this request would widen access ({first}); to accept that, \
-                 repeat it with confirm=true (--yes)"
-            );
-            let error = Error::new(409, "confirmation_required", why);
+            // One confirmation accepts the doubts too, so the refusal must list them.
+            let cause = format!("this request would widen access: {first}");
+            let error = Error::confirmation_required(&cause, &tx.doubts);
             return Err(error.with_fields(to_fields(&changes)));
         }
     }
+    check_doubts(tx)?;
     tx.stated_objects = Some(baseline);
     Ok(())
+}
+
+/// Fails if a person has sent a request that looks mistaken, and has not confirmed it.
+pub(super) fn check_doubts(tx: &Transaction<'_>) -> Result<(), Error> {
+    match tx.doubts.texts.first() {
+        Some(first) if tx.command.checks_names && !tx.command.is_confirmed => {
+            Err(Error::confirmation_required(first, &tx.doubts))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Adds to the response of a request how the objects in `access` have changed it.

@@ -5,7 +5,7 @@
 
 use super::filter::Filter;
 use super::transaction::common_fields;
-use super::{Error, Output, Transaction, access_review};
+use super::{Error, Output, Transaction, access_review, names, summarize};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::parse_certificate_name;
@@ -74,14 +74,16 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     };
     let key = kept.unwrap_or(&new_key);
     require_movable(tx, key, &endpoint)?;
+    if domains.endpoint(key) != Some(&endpoint) {
+        names::check_endpoint(tx, &(&endpoint).into());
+    }
     access_review::check(tx, |_| {}, |objects| objects.set_domain(&host, Some(&endpoint)))?;
     assign(tx, key, &endpoint)?;
     // A former holder must not get the name back when this domain is deleted.
     for other in keys.into_iter().filter(|other| *other != key) {
-        let entry = read_entry(tx, other);
-        let proven = entry.object.as_ref().and_then(|domain| domain.claim?.proven);
-        if proven.is_some() || has_same_owner(other) {
-            tx.write_next_version(other, &mut entry.prepare_deletion(), None, NEVER_EXPIRES)?;
+        if is_proven(tx, other) || has_same_owner(other) {
+            let mut entry = read_entry(tx, other).prepare_deletion();
+            tx.write_next_version(other, &mut entry, None, NEVER_EXPIRES)?;
         }
     }
     if holder.is_none() && key == host {
@@ -95,7 +97,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     Ok(output)
 }
 
-/// Warns if the operator has given `host` to another owner, or to a name that is no tenant's.
+/// Warns if the operator has given `host` to another owner.
 fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpoint: &str) {
     // Without a domain, a name under the public URL leads to the endpoint of that name.
     let implied = tx.node.config.endpoint_at(host);
@@ -106,20 +108,17 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
         .domains
         .get(host)
         .or_else(|| tx.node.snapshot.rules.hosts.find(host.as_bytes()));
-    match current.or(implied.as_ref()).map(EndpointId::as_str) {
-        Some(before) if owning_tenant(before) == owning_tenant(endpoint) => return,
-        Some(before) => {
-            let text = format!("{host} has moved from {before}, which has another owner");
-            output.add_warning("domain_moved", &text);
-        }
-        None => {}
+    if let Some(before) = current.or(implied.as_ref()).map(EndpointId::as_str)
+        && owning_tenant(before) != owning_tenant(endpoint)
+    {
+        let text = format!("{host} has moved from {before}, which has another owner");
+        output.add_warning("domain_moved", &text);
     }
-    tx.warn_if_unowned(output, endpoint);
 }
 
 pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let host = host_from_path(tx)?;
-    let keys = visible_keys(tx, &host);
+    let keys = keys_to_delete(tx, &host)?;
     let own = record_key_for_caller(tx, &host);
     let is_known = tx
         .records
@@ -131,9 +130,11 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     if keys.is_empty() && !is_known && !was_claimed {
         return Err(not_found(&host));
     }
-    tx.check_preconditions(&read_entry(tx, keys.first().copied().unwrap_or(&own)))?;
+    tx.check_entity_tags(&read_entry(tx, keys.first().copied().unwrap_or(&own)))?;
     if tx.index.domains.routing_entry_key(&host).is_some_and(|holder| keys.contains(&holder)) {
         access_review::check(tx, |_| {}, |objects| objects.set_domain(&host, None))?;
+    } else {
+        access_review::check_doubts(tx)?;
     }
     // A repeated request finds none of the entries that the first one has deleted.
     tx.require_on_all_nodes(Kind::DOMAIN, &host);
@@ -158,6 +159,41 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
         _ = tx.write_next_version(&own, &mut read_entry(tx, &own), None, NEVER_EXPIRES);
     }
     Ok(Output::deleted())
+}
+
+/// Returns the entries that a deletion selects, with the holder first. Several endpoints can have an
+/// entry for one name, and the parameter `endpoint` chooses among them.
+fn keys_to_delete<'a>(tx: &mut Transaction<'a>, host: &str) -> Result<Vec<&'a str>, Error> {
+    let mut parameters = tx.parameters()?;
+    let wanted: Option<EndpointId> = parameters.take_parsed("endpoint")?;
+    parameters.reject_unknown()?;
+    let domains = &tx.index.domains;
+    let holder = domains.routing_entry_key(host);
+    let all = visible_keys(tx, host);
+    let Some(wanted) = wanted else {
+        if all.len() > 1 && tx.command.checks_names {
+            let describe = |key: &&str| {
+                let kind = if holder == Some(*key) { "domain" } else { "claim" };
+                Some(format!("the {kind} of {}", domains.endpoint(key)?))
+            };
+            let entries: Vec<_> = all.iter().filter_map(describe).collect();
+            let entries = summarize(&entries);
+            let text = format!("this removes {entries}; to remove only one, name its endpoint");
+            tx.doubts.add("several_claims", [text]);
+        }
+        return Ok(all);
+    };
+    let is_wanted = |key: &str| domains.endpoint(key) == Some(&wanted);
+    if !all.is_empty() && !all.iter().any(|key| is_wanted(key)) {
+        return Err(not_found(&format!("{host} for {wanted}")));
+    }
+    // A proven claim would take the name over at once.
+    let frees_name = holder.is_some_and(is_wanted);
+    Ok(all.into_iter().filter(|key| is_wanted(key) || frees_name && is_proven(tx, key)).collect())
+}
+
+fn is_proven(tx: &Transaction<'_>, key: &str) -> bool {
+    read_entry(tx, key).object.and_then(|domain| domain.claim?.proven).is_some()
 }
 
 /// Empties the domains and claims of a tenant that has been deleted.

@@ -132,11 +132,17 @@ impl Management {
             written_records: Vec::new(),
             required_records: Vec::new(),
             stated_objects: None,
+            doubts: Warnings::default(),
             audit_entry: None,
         };
-        let result = require_usable_state(&tx)
+        let mut result = require_usable_state(&tx)
             .and_then(|()| tx.require_active_caller())
             .and_then(|()| (command.handler)(&mut tx));
+        if let Ok(output) = &mut result
+            && !command.checks_names
+        {
+            output.add_new_warnings(&tx.doubts);
+        }
         let Transaction {
             written_records: mut written,
             required_records,

@@ -13,6 +13,7 @@ pub(in crate::node) mod domains;
 mod filter;
 mod last_use;
 mod machine;
+mod names;
 pub(in crate::node) mod nodes;
 mod output;
 mod ownership;
@@ -33,7 +34,7 @@ pub(in crate::node) use last_use::LastUse;
 pub(in crate::node) use machine::{Action, Context, Management};
 
 use crate::basics::prelude::*;
-use crate::protocols::head::RequestHead;
+use crate::protocols::head::{RequestHead, elements};
 use body::Body;
 pub(in crate::node) use output::{Error, Output, summarize};
 use transaction::Transaction;
@@ -47,8 +48,10 @@ pub struct Command {
     /// The percent-decoded path segments that the route's `{}` have matched.
     path_params: Vec<String>,
     query: String,
-    /// Whether the caller accepts that the request widens access as a side effect.
+    /// Whether the caller accepts side effects, and names that look mistyped.
     is_confirmed: bool,
+    /// Whether a name that looks mistyped needs confirmation, instead of causing a warning.
+    checks_names: bool,
 }
 
 /// What a request does with the node's state, which determines when the node can run it.
@@ -71,6 +74,7 @@ impl Command {
         path_params: Vec<String>,
         query: &str,
     ) -> Self {
+        let checks_names = checks_names(head);
         let mut head = head.clone();
         head.fields
             .retain(|name, _| HEADERS.iter().any(|header| name.eq_ignore_ascii_case(header)));
@@ -79,12 +83,27 @@ impl Command {
         };
         let (confirmations, others): (Vec<_>, Vec<_>) = query.split('&').partition(is_confirmation);
         let is_confirmed = confirmations == ["confirm=true"];
-        Self { handler, purpose, head, path_params, query: others.join("&"), is_confirmed }
+        Self {
+            handler,
+            purpose,
+            head,
+            path_params,
+            query: others.join("&"),
+            is_confirmed,
+            checks_names,
+        }
     }
 
     pub(in crate::node) fn is_read(&self) -> bool {
         self.head.method.is_safe()
     }
+}
+
+/// Returns whether a request has `Prefer: handling=strict` (RFC 7240), as those of the commands and
+/// the dashboard do. Programs make no typing errors, and often generate similar names.
+pub(in crate::node) fn checks_names(head: &RequestHead) -> bool {
+    let mut preferences = head.fields.all("prefer").flat_map(elements);
+    preferences.any(|preference| preference.eq_ignore_ascii_case(b"handling=strict"))
 }
 
 /// Omits the handler's address, which would make a simulation's trace differ between runs.

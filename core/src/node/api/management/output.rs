@@ -112,6 +112,22 @@ impl Error {
         self
     }
 
+    /// Refuses a request until the caller confirms it. `cause` is the first of the reasons.
+    pub(in crate::node) fn confirmation_required(cause: &str, doubts: &Warnings) -> Self {
+        let why = format!(
+            "nothing was changed: {cause} (to proceed, repeat the request with confirm=true or --yes)"
+        );
+        Self::new(409, "confirmation_required", why).with_warnings(doubts)
+    }
+
+    pub(super) fn with_warnings(self, warnings: &Warnings) -> Self {
+        if warnings.texts.is_empty() {
+            return self;
+        }
+        let texts = ("warnings", json!(warnings.texts));
+        self.with_fields([texts, ("warning_codes", json!(warnings.codes))])
+    }
+
     /// Reports an object that does not exist, or that the caller must not see.
     pub(super) fn not_found(what: &str, name: &str) -> Self {
         Self::from_reason(Reason::NotFound, format!("there is no {what} {name}"))

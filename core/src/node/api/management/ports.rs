@@ -2,7 +2,8 @@
 
 use super::filter::Filter;
 use super::transaction::common_fields;
-use super::{Body, Error, Output, Transaction, access_review, reservations};
+use super::{Body, Error, Output, Transaction, access_review, names, reservations};
+use crate::access::endpoints::EndpointPattern;
 use crate::access::endpoints::audience::Requirement;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -252,11 +253,18 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
     if kept.is_none() {
         require_available(tx, number, force)?;
     }
+    if old.is_none_or(|old| old.endpoint != target.endpoint)
+        && let Ok(pattern) = EndpointPattern::parse(&target.endpoint)
+    {
+        names::check_endpoint(tx, &pattern);
+    }
     if let Some(open) = tx.registry().ports.get(&key(number))
         && let Ok(endpoint) = target.endpoint.parse()
     {
         let moved = OpenPort { endpoint, ..open.clone() };
         access_review::check(tx, |_| {}, |objects| objects.ports.set(&key(number), Some(moved)))?;
+    } else {
+        access_review::check_doubts(tx)?;
     }
     let tenant = kept.map_or(tenant, |reserved| reserved.tenant.clone());
     let epoch = tenant.as_deref().map_or(0, |name| tx.owner_epoch(name));

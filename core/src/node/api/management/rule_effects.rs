@@ -1,6 +1,6 @@
 //! How a change of one rule interacts with the other rules (`spec/management.md`).
 
-use super::{Body, Error, Output, Transaction, access_review, summarize};
+use super::{Body, Error, Transaction, access_review, summarize};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::access::endpoints::rule::Inheritance;
 use crate::access::endpoints::{Authentication, EndpointPattern, Rule, Rules};
@@ -114,27 +114,6 @@ pub(super) fn review_access(
     access_review::check(tx, apply_stated, |objects| set(objects, new))
 }
 
-/// Warns if a new rule protects nothing, because it names a host or nearly names an endpoint.
-pub(super) fn warn_about_name(
-    tx: &Transaction<'_>,
-    pattern: &EndpointPattern,
-    output: &mut Output,
-) {
-    let tenant = owning_tenant(pattern.as_str());
-    let served = tx.node.history.into_iter().flat_map(|history| history.served_endpoints(tenant));
-    // Only the rules without a tenant need a search of the routes.
-    let candidates = if tx.registry().tenant(tenant).is_some() {
-        served.collect()
-    } else {
-        tx.node.access.online_endpoints(|id| tx.require_owner(id.as_str()).is_ok())
-    };
-    let likely = tx.node.access.likely_endpoint(pattern, &candidates);
-    if let Some(endpoint) = likely.filter(|endpoint| tx.require_owner(endpoint).is_ok()) {
-        let text = format!("this rule protects no endpoint; it may be meant for {endpoint}");
-        output.add_warning("unknown_endpoint", &text);
-    }
-}
-
 /// Names the endpoints that the restrictions of the rule for a pattern miss under the `new` rules.
 pub(super) fn describe_exceptions(
     tx: &Transaction<'_>,
@@ -167,10 +146,10 @@ pub(super) fn describe_exceptions(
     let names = summarize(&Vec::from_iter(exceptions));
     Some(if wide.inherits() {
         format!(
-            "apart from a denylist, this ruledoes not apply to {names}; set inherit on those rules"
+            "apart from a denylist, this rule does not apply to {names}; set inherit on those rules"
         )
     } else {
-        format!("this rule does not apply to {names}; set inheriton this rule and on those")
+        format!("this rule does not apply to {names}; set inherit on this rule and on those")
     })
 }
 

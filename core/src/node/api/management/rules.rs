@@ -2,7 +2,7 @@
 
 use super::filter::Filter;
 use super::transaction::{common_fields, to_json_fields};
-use super::{Body, Error, Output, Transaction, rule_effects, users};
+use super::{Body, Error, Output, Transaction, names, rule_effects, users};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
 use crate::basics::prelude::*;
@@ -77,7 +77,12 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let is_new = entry.object.is_none();
     if is_new {
         require_capacity(tx, key)?;
+        // An explicit grant needs no confirmation, and its site stays closed if the name is wrong.
+        if rule.access != Some(AccessMode::Public) {
+            names::check_endpoint(tx, &pattern);
+        }
     }
+    names::check_values(tx, old, &rule);
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
     let exceptions = rule_effects::describe_exceptions(tx, &pattern, &rule, &new_rules);
@@ -88,10 +93,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     if let Some(text) = exceptions {
         output.add_warning("rule_gap", &text);
     }
-    if is_new {
-        rule_effects::warn_about_name(tx, &pattern, &mut output);
-        tx.warn_if_unowned(&mut output, key);
-    } else if tx.is_patch() || !tx.has_if_match() {
+    if !is_new && (tx.is_patch() || !tx.has_if_match()) {
         if !omitted.is_empty() {
             let names = omitted.join(", ");
             let text =

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::api::management::{AuditEntry, CommonFields};
+use crate::cluster::api::management::{AuditEntry, CommonFields, Warnings};
 use crate::cluster::management::{
     Entry, Index, Object, Registry, Tenant, grants, owner_epoch, owning_tenant,
 };
@@ -41,6 +41,8 @@ pub(in crate::node) struct Transaction<'a> {
     pub(super) required_records: Vec<Record>,
     /// The objects with only the grants that the request states, unless it states all its effects.
     pub(super) stated_objects: Option<Registry>,
+    /// The reasons why the request looks mistaken.
+    pub(super) doubts: Warnings,
     /// The entry for the audit log, once something has changed.
     pub(super) audit_entry: Option<AuditEntry>,
 }
@@ -102,18 +104,6 @@ impl<'a> Transaction<'a> {
     /// Returns whether the caller has shown with `If-Match` that it expects an existing object.
     pub(super) fn has_if_match(&self) -> bool {
         self.command.head.fields.get("if-match").is_some()
-    }
-
-    /// Warns if the cluster has tenants, but none of them owns `endpoint`.
-    pub(super) fn warn_if_unowned(&self, output: &mut Output, endpoint: &str) {
-        let name = owning_tenant(endpoint);
-        let all = self.registry();
-        let is_delegated = all.is_plain(endpoint) && !self.plain_name_holders().is_empty();
-        let is_mistake = all.tenant(name).is_none() && !is_delegated;
-        if is_mistake && all.tenants.iter().any(|(_, tenant)| tenant.exists) {
-            let text = format!("no tenant owns {endpoint}; check the spelling of {name}");
-            output.add_warning("unknown_tenant", &text);
-        }
     }
 
     /// Fails if the caller's credential was deleted, or its tenant was suspended, while the request

@@ -155,7 +155,7 @@ pub(super) fn check_rule_names(list: &mut List, node: &NodeView<'_>, cx: &Contex
             searches += 1;
             if searches > SEARCHES_MAX { &[] } else { online.as_slice() }
         };
-        let likely = access.likely_endpoint(&rule.endpoint, candidates);
+        let likely = access.likely_endpoint(&rule.endpoint, candidates, |id| !access.has_rule(id));
         let is_visible =
             |name: &String| filter.is_all() || name.parse().is_ok_and(|id| filter.includes(&id));
         if let Some(endpoint) = likely.filter(is_visible) {

@@ -2,6 +2,7 @@
 //! whose key is the revocation's [key](Revocation::key) and whose value is empty.
 
 pub(crate) mod list;
+mod names;
 mod requests;
 
 pub(super) use requests::{AppliedEdit, audit_text, prepare_edit};
@@ -191,7 +192,8 @@ mod tests {
     fn with_revoked_subject(records: &mut records::Machine) -> Revocations {
         let mut revocations = Revocations::new(vec![Port::Upstream], None);
         let revocation = Revocation::with_duration(Revoked::Subject, TokenName::new("ann"), 1, 100);
-        let edit = Edit::Add { revocation, tunnels: 0, issuers: BTreeSet::new() };
+        let edit =
+            Edit::Add { revocation, tunnels: 0, issuers: BTreeSet::new(), checks_name: false };
         revocations.edit(edit, records).unwrap();
         while let Some(action) = records.poll() {
             if let records::Action::Changed(record) = action {

@@ -2,7 +2,7 @@
 
 use super::Revocations;
 use super::list::REVOCATIONS_MAX;
-use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, TokenName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
@@ -105,7 +105,7 @@ impl Revocations {
         registry: &Registry,
         records: &records::Machine,
     ) -> Response {
-        let Self { list, token_ports, trusted_issuers, login_issuer, .. } = self;
+        let Self { list, token_ports, login_issuer, .. } = self;
         let is_isolated =
             !cluster.join_failures.is_empty() || cluster.missing_rules_warning.is_some();
         let mut receipt = Receipt {
@@ -139,13 +139,7 @@ impl Revocations {
                 let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
                 let skew = worst.map(|skew| skew.describe() + "; synchronize the clocks");
                 receipt.warnings.add("clock_skew", skew);
-                receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
-                    let own = [TokenName::no_issuer(), TokenName::new(CREDENTIAL_ISSUER)];
-                    !own.iter()
-                        .chain(trusted_issuers)
-                        .chain(login_issuer)
-                        .any(|known| *known == issuer)
-                });
+                receipt.unknown_issuer = self.has_unknown_issuer(&revocation);
                 let has_keys = token_ports.contains(&Port::Upstream);
                 if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
                     // Logins accept sessions and tokens, even if the proxy port requires no tokens.

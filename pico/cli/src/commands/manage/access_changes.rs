@@ -1,16 +1,11 @@
 //! Shows how a request changes who can reach the public addresses (`spec/audience.md`).
 
 use super::requests::{parse, warn, warnings};
-use crate::commands::flag;
-use clap::Arg;
+use crate::commands::confirmation;
 use pico_core::internal::api::management::AccessChange;
 use pico_io::log;
 use serde_json::Value;
-use std::io::{self, IsTerminal as _};
-
-pub(super) fn confirmation_flag() -> Arg {
-    flag(CONFIRMATION_ARG, "Do not ask before widening access as a side effect").short('y')
-}
+use std::io;
 
 /// Prints the changes of access in a response, and then its other warnings.
 pub(super) fn print_with_warnings(response: &Value) {
@@ -31,24 +26,21 @@ pub(super) fn print_with_warnings(response: &Value) {
     }
 }
 
-/// Shows the changes for which a node has refused a request, and fails unless the user accepts them.
+/// Shows why a node has refused a request, and fails unless the user confirms the request.
 pub(super) fn confirm(refusal: &Value, is_confirmed: bool) -> io::Result<()> {
     if is_confirmed {
         return Ok(());
     }
     let changes = listed_changes(refusal);
-    log::write_stderr("This change widens access as a side effect:");
+    if !changes.is_empty() {
+        log::write_stderr("This change widens access as a side effect:");
+    }
     for change in &changes {
         log::write_stderr(&format!("  {}", log::escape(&change.to_string())));
     }
     print_remainder(refusal, changes.len());
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        let why =
-            "nothing was changed; to accept the wider access, add --yes (confirmation_required)";
-        return Err(io::Error::other(why));
-    }
-    let is_accepted = matches!(&*log::prompt("Continue? [y/N] ")?.to_lowercase(), "y" | "yes");
-    is_accepted.then_some(()).ok_or_else(|| io::Error::other("nothing was changed"))
+    warnings(refusal).for_each(warn);
+    confirmation::ask()
 }
 
 fn listed_changes(response: &Value) -> Vec<AccessChange> {
@@ -61,5 +53,3 @@ fn print_remainder(response: &Value, listed: usize) {
         log::write_stderr(&format!("  and {} more addresses", total - listed));
     }
 }
-
-pub(super) const CONFIRMATION_ARG: &str = "yes";

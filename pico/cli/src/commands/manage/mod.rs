@@ -15,7 +15,7 @@ mod tenant;
 mod usage;
 
 use super::admin::{self, Session};
-use super::{flag, option};
+use super::{confirmation, flag, option};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::management::parse_tenant_name;
@@ -37,8 +37,8 @@ pub(super) fn run<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), F
         return backup::check(matches);
     }
     let session = &mut Session::open::<P>(matches)?;
-    session.is_confirmed =
-        matches!(matches.try_get_one(access_changes::CONFIRMATION_ARG), Ok(Some(true)));
+    session.is_confirmed = confirmation::is_given(matches);
+    session.checks_names = true;
     match name {
         "tenant" => tenant::run(action, matches, session),
         "credential" => credential::run(action, matches, session),

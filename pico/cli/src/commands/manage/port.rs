@@ -1,12 +1,12 @@
 //! `pico port`.
 
-use super::access_changes::confirmation_flag;
 use super::output::{self, Row};
 use super::requests::{get, send_unconditional};
 use super::{
     api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
 };
 use crate::commands::admin::Session;
+use crate::commands::confirmation::confirmation_flag;
 use crate::commands::flag;
 use clap::{ArgMatches, Command};
 use http::Method;

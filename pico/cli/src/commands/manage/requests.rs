@@ -21,7 +21,7 @@ pub(in crate::commands) fn send_unconditional(
     send(session, method, target, None, body)
 }
 
-pub(super) fn get(session: &mut Session, target: &str) -> io::Result<Value> {
+pub(in crate::commands) fn get(session: &mut Session, target: &str) -> io::Result<Value> {
     send_unconditional(session, Method::GET, target, &Value::Null)
 }
 
@@ -84,7 +84,7 @@ pub(in crate::commands) fn ensure_tenant(
 
 /// Fetches up to `--limit` items of a list, and returns them as one page. The items are under
 /// `key`, and the flags in `filters` become query parameters.
-pub(super) fn fetch_pages(
+pub(in crate::commands) fn fetch_pages(
     session: &mut Session,
     (path, key): (&str, &str),
     filters: &[&str],
@@ -95,7 +95,7 @@ pub(super) fn fetch_pages(
         .iter()
         .filter_map(|name| Some(parameter(name, arg_value(matches, name)?)))
         .collect();
-    let limit = matches.get_one::<usize>("limit").copied().unwrap_or(usize::MAX);
+    let limit = matches.try_get_one::<usize>("limit").ok().flatten().copied().unwrap_or(usize::MAX);
     let mut coverage = None;
     let mut items = Vec::new();
     let mut after = String::new();

@@ -1,13 +1,13 @@
 //! `pico rule`.
 
-use super::access_changes::confirmation_flag;
 use super::output::{self, Row};
-use super::requests::{get, get_if_exists, parse, replace_if_match, warn, warn_if_unchanged};
+use super::requests::{get, get_if_exists, parse, replace_if_match, warn_if_unchanged};
 use super::{
     api_command, arg_value, command_group, flag_values, list_command, positional_arg,
     tenant_filter_flag,
 };
 use crate::commands::admin::Session;
+use crate::commands::confirmation::{self, confirmation_flag};
 use crate::commands::{flag, option, password};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
@@ -179,7 +179,9 @@ fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failu
     }
     for user in &flag_values(matches, "user").into_iter().map(clean_user).collect::<Vec<_>>() {
         if user.split_once(',').is_some_and(|(a, b)| a.contains(':') && b.contains(':')) {
-            warn("--user: the comma is part of the password; repeat the flag for several users");
+            let why =
+                "--user: the comma is part of the password; repeat the flag for several users";
+            confirmation::require(why, matches)?;
         }
         users.retain(|line| user_name(line) != user_name(user));
         users.push(password::complete(user)?);
