@@ -1,11 +1,14 @@
 //! `pico invite`: prints the line with which a user logs in to this server.
 
-use super::admin::{Session, error_code};
+use super::admin::{Session, error_body, error_code};
 use super::admin_target::AdminTarget;
+use super::confirmation::{self, confirmation_flag};
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::local_node::{self, CA_FILE_NAME, LocalNode};
 use super::login::{describe_token, warn_if_unencrypted};
-use super::manage::requests::{ensure_tenant, parse, send_unconditional, warn, warnings};
+use super::manage::requests::{
+    ensure_tenant, fetch_pages, get, parse, send_unconditional, warn, warnings,
+};
 use super::manage::{adopt_flag, with_adopt};
 use super::token::{issue_token, parse_lifetime, parse_pattern};
 use super::{flag, option};
@@ -20,7 +23,7 @@ use pico_io::config::Refusal;
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -40,6 +43,7 @@ pub(super) fn command() -> Command {
             flag(PLAIN_NAMES_ARG, "Also allow every name that no other tenant owns, such as git")
                 .conflicts_with(ENDPOINT_ARG),
             adopt_flag(),
+            confirmation_flag(),
             flag(ADMIN, "Also grant full admin access, including all tenants and backups"),
             option(URL_ARG, "URL", "URL at which agents connect [default: from the configuration]")
                 .value_parser(check_url),
@@ -117,7 +121,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             );
             return Err(io::Error::other(why).into());
         }
-        Err(why) => format!("signed a token instead of creating a credential: {why}"),
+        Err(why) if why.kind() == confirmation::DECLINED => return Err(why.into()),
+        Err(why) => {
+            check_signed_token::<P>(&node, name, matches)?;
+            format!("signed a token instead of creating a credential: {why}")
+        }
     };
     log::write_stdout(&invite.encode().map_err(Refusal)?)?;
     let profile = &invite.profile;
@@ -153,25 +161,29 @@ fn create_credential<P: Platform>(
     if let Some(why) = credential_unavailable_reason(node, name, matches) {
         return Err(io::Error::other(why));
     }
-    let target = AdminTarget::of_node(node, false).map_err(io::Error::other)?;
-    let session = &mut Session::connect::<P>(target).map_err(io::Error::other)?;
+    let session = &mut connect::<P>(node)?;
     let lifetime = matches.get_one::<Duration>(LIFETIME_ARG).map(Duration::as_secs);
     let description =
         if matches.get_flag(ADMIN) { ADMIN_INVITE_DESCRIPTION } else { INVITE_DESCRIPTION };
     let mut body = json!({ "scope": "manage", "description": description, "lifetime": lifetime });
     let path = format!("/tenants/{name}/credentials");
-    let created = if matches.get_flag(PLAIN_NAMES_ARG) {
+    let wants_plain_names = matches.get_flag(PLAIN_NAMES_ARG);
+    let mut created = None;
+    // The user's commands select other endpoints, without their rules, once the plain names are gone.
+    if wants_plain_names || has_plain_names(session, name, matches)? {
         body["plain_names"] = true.into();
         // Ask before creating the tenant, so that a refused invite takes no names.
         match send_unconditional(session, Method::POST, &path, &body) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => None,
-            result => Some(result?),
+            Err(why) if why.kind() == io::ErrorKind::NotFound => {}
+            Err(why) if error_code(&why) == Some("conflict") && !wants_plain_names => {
+                confirm_loss_of_plain_names(name, "another tenant has them now", matches)?;
+                body["plain_names"] = false.into();
+            }
+            result => created = Some(result?),
         }
-    } else {
-        None
-    };
+    }
     let (tenant, is_new) = ensure_tenant(session, name, &with_adopt(json!({}), matches))?;
-    let is_takeover = |warning: &(&serde_json::Value, &str)| warning.0 == "plain_name_taken";
+    let is_takeover = |warning: &(&Value, &str)| warning.0 == "plain_name_taken";
     let codes = tenant["warning_codes"].as_array().into_iter().flatten();
     codes.zip(warnings(&tenant)).filter(is_takeover).for_each(|(_, text)| warn(text));
     if !is_new {
@@ -189,6 +201,67 @@ fn create_credential<P: Platform>(
     let ports = ports
         .or_else(|| node.config_value("proxy.ports").and_then(|_| reserve_ports(session, name)));
     Ok((parse(&created["id"])?, parse(&created["token"])?, ports))
+}
+
+/// Fails if a signed token would take over names that are in use, or would lack the user's plain
+/// names. Without access to a running node, neither is known.
+fn check_signed_token<P: Platform>(
+    node: &LocalNode,
+    name: &str,
+    matches: &ArgMatches,
+) -> io::Result<()> {
+    if !may_contact(node, matches) {
+        return Ok(());
+    }
+    let Ok(session) = &mut connect::<P>(node) else { return Ok(()) };
+    let Err(why) = get(session, &format!("/tenants/{name}")) else {
+        if has_plain_names(session, name, matches)? {
+            confirm_loss_of_plain_names(name, "a signed token cannot have them", matches)?;
+        }
+        return Ok(());
+    };
+    // A node that is not ready can check as little as one that is stopped.
+    if !matches!(error_code(&why), None | Some("not_found" | "unauthenticated" | "not_ready")) {
+        return Err(why);
+    }
+    let refusal = error_body(&why).unwrap_or_default();
+    let codes = refusal["warning_codes"].as_array().into_iter().flatten();
+    match codes.zip(warnings(&refusal)).find(|(code, _)| *code == "names_in_use") {
+        Some((_, uses)) if !matches.get_flag("adopt") => Err(io::Error::other(format!(
+            "no invite was printed: {}; to give {name} these names too, pass --adopt",
+            log::escape(uses)
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns whether an earlier invite of the user has the plain names, even if it is no longer valid.
+fn has_plain_names(session: &mut Session, name: &str, matches: &ArgMatches) -> io::Result<bool> {
+    let path = format!("/tenants/{name}/credentials");
+    let list = match fetch_pages(session, (&path, "credentials"), &[], matches) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(false),
+        result => result?,
+    };
+    let mut all = list["credentials"].as_array().into_iter().flatten();
+    Ok(all.any(|credential| credential["plain_names"] == true && credential["scope"] == "manage"))
+}
+
+fn confirm_loss_of_plain_names(name: &str, cause: &str, matches: &ArgMatches) -> io::Result<()> {
+    let why = format!(
+        "{name} loses the plain names, because {cause}; with this invite, --name git selects \
+         {name}-git, where the rules for git do not apply"
+    );
+    confirmation::require(&why, matches)
+}
+
+fn connect<P: Platform>(node: &LocalNode) -> io::Result<Session> {
+    let target = AdminTarget::of_node(node, false).map_err(io::Error::other)?;
+    Session::connect::<P>(target).map_err(io::Error::other)
+}
+
+/// A configuration file that was only found must not send an admin token to another machine.
+fn may_contact(node: &LocalNode, matches: &ArgMatches) -> bool {
+    node.is_admin_port_local() || matches.contains_id("config")
 }
 
 /// Reserves public ports for a tenant, and returns them. The invite is useful without ports too.
@@ -225,7 +298,7 @@ fn credential_unavailable_reason(
     if let Some(key) = required.into_iter().find(|key| node.config_value(key).is_none()) {
         return Some(format!("{} does not set {key}", node.config_path.display()));
     }
-    (!node.is_admin_port_local() && !matches.contains_id("config"))
+    (!may_contact(node, matches))
         .then(|| "the admin port is not on this machine; pass --config to use it".into())
 }
 
@@ -267,7 +340,7 @@ It can be used on several machines until it expires or is revoked.
 
 If the node is running and has a state-dir, the user becomes a tenant, and the token is a credential
 with the scope manage. Otherwise, the command signs a token with the node's key. With proxy.ports,
-a tenant without public ports gets 16.
+a tenant without public ports gets 16. A user who had plain names keeps them.
 
 Examples:
   pico invite alice

@@ -1,5 +1,6 @@
 //! `pico login`, `pico logout` and `pico profile`: manage the user's profiles.
 
+use super::confirmation::{self, confirmation_flag};
 use super::endpoint_name::allowed_patterns;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::table::Table;
@@ -38,6 +39,7 @@ pub(super) fn commands() -> [Command; 3] {
             .requires(URL_ARG)
             .conflicts_with(INVITE_ARG),
         file(ROOT_CAS_ARG, "CA certificates to trust for this server"),
+        confirmation_flag(),
     ]);
     let logout = Command::new("logout")
         .about("Delete a profile and its token from this machine")
@@ -70,6 +72,9 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     let name = matches.get_one::<String>(NAME_ARG).cloned();
     let name = name.unwrap_or_else(|| default_profile_name(&profiles, profile));
     let previous = profiles.load(&name).ok();
+    if let Some(why) = previous.as_ref().and_then(|old| describe_lost_names(old, profile)) {
+        confirmation::require(&why, matches)?;
+    }
     let file = profiles.save(&name, profile, invite.root_cas_pem().as_deref()).map_err(Refusal)?;
     profiles.set_current(&name).map_err(io::Error::other)?;
     let user = token_subject(profile).map(|user| format!(" as {}", log::escape(&user)));
@@ -106,6 +111,24 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     }
     warn_if_unencrypted(profile);
     Ok(())
+}
+
+/// Explains which names a user's new token lacks. `--name` inserts such a name into the token's
+/// pattern, so the command that served a protected endpoint would serve one without a rule.
+fn describe_lost_names(old: &Profile, new: &Profile) -> Option<String> {
+    let kept = allowed_patterns(new.token.as_deref());
+    let pattern = kept.iter().find(|pattern| !pattern.is_single())?;
+    if old.url != new.url || token_subject(old) != token_subject(new) {
+        return None;
+    }
+    let previous = allowed_patterns(old.token.as_deref());
+    let lost = previous.iter().find(|old| !kept.iter().any(|new| new.covers(old)))?;
+    let names = if lost.as_str() == "*" { "plain names" } else { lost.as_str() };
+    Some(format!(
+        "unlike the previous token, this one does not cover {names}, so --name NAME then selects \
+         {}, where the server's rules for the old name do not apply",
+        pattern.as_str().replace('*', "NAME")
+    ))
 }
 
 /// Warns if the new token of the profile `name` resolves `--name` differently than the old one.

@@ -7,6 +7,7 @@ use super::output::summarize;
 use super::{Error, Output, Transaction};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
+use crate::cluster::api::management::Warnings;
 use crate::cluster::management::domain::split_key;
 use crate::cluster::management::{
     Entry, Tenant, credential_prefix, owning_tenant, tenant_rule_records,
@@ -89,6 +90,23 @@ impl Takeover {
         (!uses.is_empty())
             .then(|| format!("{name} or {name}-* is already in use ({})", summarize(&uses)))
     }
+}
+
+/// Warns if the names of a tenant that does not exist are in use, other than by a user with that
+/// name and a signed token.
+pub(super) fn names_of_others(tx: &Transaction<'_>, name: &str) -> Warnings {
+    let mut warnings = Warnings::default();
+    let endpoints = tx.node.access.known_endpoints(Some(name), |_| true);
+    // Rules alone take nothing from anybody, as when an invite is repeated before its first use.
+    let is_own = endpoints.is_empty()
+        || tx.node.history.is_some_and(|history| {
+            history.has_subject(name)
+                && endpoints.iter().all(|id| history.was_last_served_by(id, name))
+        });
+    if !is_own && tx.caller_tenant().is_none() {
+        warnings.add("names_in_use", Takeover::find(tx, name).describe());
+    }
+    warnings
 }
 
 /// Describes what uses the names of a tenant that does not exist, apart from managed rules.

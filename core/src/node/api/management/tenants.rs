@@ -47,7 +47,9 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 
 pub(in crate::node) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let name = name_from_path(tx)?;
-    Ok(Output::new(&stored_to_api(tx, &name)?))
+    // `pico invite` asks for a missing tenant before it signs a token for that tenant's names.
+    let warn = |error: Error| error.with_warnings(&ownership::names_of_others(tx, &name));
+    Ok(Output::new(&stored_to_api(tx, &name).map_err(warn)?))
 }
 
 /// Handles PUT and PATCH.

@@ -69,7 +69,7 @@ fn a_new_token_does_not_rename_a_service(on: &'static Runtime) {
         let claims = serde_json::json!({ "sub": "alice", "endpoints": [pattern] });
         let key = pico_core::gossip::Key::new([1; 32]);
         host.write("token", &pico_io::auth::token::sign(&key, &claims).unwrap());
-        host.0.run(&format!("login --url http://{} --token-file token", server.upstream))
+        host.0.run(&format!("login --yes --url http://{} --token-file token", server.upstream))
     };
     log_in("*").ok();
     let install = format!(
