@@ -4,7 +4,11 @@ use crate::tokens::{Folder, KEY, now, sign};
 use pico_sim::e2e::{Agent, Browser, Client, Runtime, Server, Service, dead_address, until};
 use serde_json::{Value, json};
 
-pico_sim::once!(an_operator_signs_in_and_finds_each_fault, each_scope_manages_only_what_it_may);
+pico_sim::once!(
+    an_operator_signs_in_and_finds_each_fault,
+    each_scope_manages_only_what_it_may,
+    dialog_acts_only_on_the_object_that_it_shows,
+);
 
 /// Markup that opens a dialog if it is parsed, and a control that reverses the text after it.
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\u{202e}";
@@ -234,6 +238,73 @@ fn show_hostile_text(browser: &mut Browser) {
     browser.eval(&format!("location.hash = {}", json!(format!("#/endpoints/{HOSTILE}%"))));
     browser.wait_for_text("#view h1", SHOWN);
     assert_eq!(browser.problems(), [""; 0]);
+}
+
+/// Sends a change to the admin port as the holder of `token`, and returns the response.
+fn change(server: &Server, token: &str, line: &str, body: &Value) -> Value {
+    let body = body.to_string();
+    let headers = format!("authorization: Bearer {token}\r\ncontent-length: {}", body.len());
+    let mut client = Client::connect(server.admin);
+    let request = format!("{line} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n{body}");
+    client.send(request).expect("the connection is open");
+    let response = client.response("PUT");
+    assert!(response.status < 300, "{line}: {}", response.text());
+    serde_json::from_str(&response.text()).expect("the response is JSON")
+}
+
+fn dialog_acts_only_on_the_object_that_it_shows(on: &Runtime) {
+    let Some(mut browser) = Browser::start() else { return };
+    let folder = Folder::new();
+    let keys = folder.write("keys", KEY);
+    let number = dead_address().port();
+    let ports = format!("--proxy.ports=127.0.0.1:{number}-{number}");
+    let server = Server::start(on, &["--admin.auth.keys-file", &keys, &ports]);
+    let operator = token("pico-admin", "operator");
+    let operate = |line: &str, body: Value| change(&server, &operator, line, &body);
+    operate("PUT /tenants/acme", json!({}));
+    let credential = operate("POST /tenants/acme/credentials", json!({"scope": "manage"}));
+    let tenant = credential["token"].as_str().expect("a new credential has a token");
+    operate("PUT /domains/www.shop.test", json!({"endpoint": "shop"}));
+    change(&server, tenant, "PUT /domains/www.shop.test", &json!({"endpoint": "acme-web"}));
+
+    browser.open(&format!("http://{}/#/domains?tenant=acme", server.admin));
+    browser.fill("#token", &operator);
+    browser.press("Enter");
+    browser.click("[aria-label^=Remove]");
+    browser.wait_for_text("dialog h2", "acme-web");
+    browser.click("dialog .primary");
+    browser.wait_until("!document.querySelector('td, dialog')");
+    assert_eq!(admin(&server, "GET", "/domains/www.shop.test")["endpoint"], "shop");
+
+    let port = format!("/ports/{number}");
+    let [db, other] = ["db", "other"].map(|name| json!({"endpoint": name, "force": true}));
+    let [get, put] = ["GET", "PUT"].map(|method| json!({ "methods": method }));
+    let [small, large] = [1, 2].map(|count| json!({"limits": {"tunnels": count}}));
+    for (view, button, path, shown, changed) in [
+        ("ports", "[aria-label^='Delete']", &*port, db, other),
+        ("rules", "[aria-label^='Delete rule-']", "/rules/rule-a", get, put),
+        ("tenants/bob", ".heading button.bad", "/tenants/bob", small, large),
+    ] {
+        operate(&format!("PUT {path}"), shown);
+        browser.eval(&format!("location.hash = '#/{view}'"));
+        browser.click(button);
+        let etag = operate(&format!("PUT {path}?confirm=true"), changed)["etag"].clone();
+        browser.click("dialog .primary");
+        browser.wait_for_text("dialog .bad", "has changed");
+        browser.click("dialog .buttons button");
+        assert_eq!(admin(&server, "GET", path)["etag"], etag, "{path}");
+    }
+
+    browser.eval("location.hash = '#/rules'");
+    browser.wait_for_text("#view h1", "Rules");
+    browser.click("#view .primary");
+    browser.fill("[name=methods]", "GET");
+    browser.fill("[name=endpoint]", "amce-web");
+    browser.press("Enter");
+    browser.wait_for_text("dialog .warn", "tenant acme");
+    assert_eq!(admin(&server, "GET", "/rules/amce-web")["code"], "not_found");
+    browser.click("dialog .primary");
+    browser.wait_for_text("td", "amce-web");
 }
 
 fn each_scope_manages_only_what_it_may(on: &Runtime) {

@@ -187,6 +187,34 @@ fn claim_neither_blocks_nor_replaces_nor_reveals_another_tenants_domain() {
 }
 
 #[test]
+fn deletion_for_one_endpoint_spares_the_others() {
+    let rig = &mut public_node(0);
+    ok(rig, PUT, &to("shop"));
+    call_as(rig, "acme", PUT, &to("acme"));
+    call_as(rig, "bob", PUT, &to("bob"));
+    let strict = send(rig, DELETE, "prefer: handling=strict\r\n", "");
+    assert_eq!(response(rig, strict).1["code"], "confirmation_required");
+
+    ok(rig, &format!("{DELETE}?endpoint=acme"), "");
+    assert_eq!(call(rig, &format!("{DELETE}?endpoint=acme"), "").0, 404);
+    assert_eq!(call_as(rig, "acme", GET, "").0, 404);
+    assert_eq!(ok(rig, GET, "")["endpoint"], "shop");
+
+    ok(rig, &format!("{DELETE}?endpoint=shop"), "");
+    assert_eq!(call_as(rig, "bob", GET, "").1["verified"], false);
+}
+
+#[test]
+fn proven_claim_does_not_inherit_a_deleted_domain() {
+    let rig = &mut public_node(0);
+    ok(rig, PUT, &to("bob"));
+    call_as(rig, "acme", PUT, &to("acme"));
+    resolve(rig, &alias("acme.pico.test"));
+    ok(rig, &format!("{DELETE}?endpoint=bob"), "");
+    assert_eq!(routed(rig), "");
+}
+
+#[test]
 fn concurrent_proof_undoes_no_deletion_or_change() {
     for (line, expected) in [(DELETE, ""), ("DELETE /tenants/acme", ""), (PUT, "acme-new")] {
         let (one, other) = &mut (public_node(0), public_node(1));

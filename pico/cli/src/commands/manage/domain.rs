@@ -1,15 +1,18 @@
 //! `pico domain`.
 
-use super::access_changes::confirmation_flag;
 use super::output::{self, Row, format_details};
-use super::requests::{get, get_if_exists, parse, replace_if_match, warn_if_unchanged};
+use super::requests::{
+    get, get_if_exists, parse, replace_if_match, send_unconditional, warn_if_unchanged,
+};
 use super::{
     api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
 };
 use crate::commands::admin::Session;
+use crate::commands::confirmation::confirmation_flag;
 use crate::commands::flag;
 use crate::commands::table::Table;
 use clap::{ArgMatches, Command};
+use http::Method;
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::management::{owning_tenant, parse_tenant_name};
 use pico_io::folder::target::percent_encode;
@@ -21,6 +24,8 @@ use std::io;
 pub(super) fn command() -> Command {
     let host = || positional_arg("host", "The domain, such as api.example.org or '*.example.org'");
     let endpoint = positional_arg("endpoint", "Full name of the endpoint, such as acme-api");
+    let claimant = positional_arg("endpoint", "Remove only the domain or claim of this endpoint")
+        .required(false);
     let take = flag("move", "Take the domain even if it serves another tenant");
     let actions = [
         api_command(
@@ -36,7 +41,7 @@ pub(super) fn command() -> Command {
         ),
         api_command("show", "Show a domain's status and missing DNS records", [host()])
             .alias("status"),
-        api_command("remove", "Remove a domain", [host(), confirmation_flag()]),
+        api_command("remove", "Remove a domain", [host(), claimant, confirmation_flag()]),
     ];
     command_group(("domain", "Serve an endpoint on a custom domain"), HELP, actions)
 }
@@ -46,10 +51,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let target = format!("/domains/{}", percent_encode(host));
     let response = match verb {
         "list" => return output::print_list::<Domain>(session, "/domains", &["tenant"], matches),
-        "remove" => {
-            return output::delete_object(session, &target, &format!("the domain {host}"), matches)
-                .map(drop);
-        }
+        "remove" => return remove(&target, host, matches, session),
         "add" => add(&target, matches, session)?,
         _ => get(session, &target)?,
     };
@@ -78,6 +80,22 @@ fn advice_for_records(kinds: &[&str]) -> &'static str {
     } else {
         "create these DNS records"
     }
+}
+
+fn remove(
+    target: &str,
+    host: &str,
+    matches: &ArgMatches,
+    session: &mut Session,
+) -> Result<(), Failure> {
+    let Some(endpoint) = arg_value(matches, "endpoint") else {
+        let what = format!("the domain {host}");
+        return output::delete_object(session, target, &what, matches).map(drop);
+    };
+    let target = format!("{target}?endpoint={}", percent_encode(endpoint));
+    let response = send_unconditional(session, Method::DELETE, &target, &Value::Null)?;
+    let text = format!("Deleted the domain {host} of {endpoint}.");
+    output::print(matches, &response, &escape(&text))
 }
 
 fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<Value> {

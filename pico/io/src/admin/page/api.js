@@ -17,7 +17,7 @@ let clockOffset = 0;
 /** The node requires a token, or has rejected the stored one. */
 export class Unauthorized extends Error {}
 
-/** The node refuses a change until the user accepts the `access_changes` in `body`. */
+/** The node refuses a change until the user accepts the `access_changes` and `warnings` in `body`. */
 export class ConfirmationRequired extends Error {
   /** `confirm` repeats the request, and returns its response body. */
   constructor(body, confirm) {
@@ -59,7 +59,7 @@ export async function fetchFromNode(target, { token = storedToken(), ...options 
 
 /** Sends a change, and returns the response body. Throws the node's message if it refuses. */
 export async function send(method, target, fields, condition = {}) {
-  const headers = { "content-type": "application/json", ...condition };
+  const headers = { "content-type": "application/json", prefer: "handling=strict", ...condition };
   const { ok, body } = await request(target, { method, headers, body: JSON.stringify(fields) });
   if (body.code === "confirmation_required") {
     const confirmed = `${target}${target.includes("?") ? "&" : "?"}confirm=true`;
@@ -69,9 +69,15 @@ export async function send(method, target, fields, condition = {}) {
   return body;
 }
 
+/** The condition that an object is still the version that the page shows. */
+export const ifUnchanged = ({ etag }) => ({ "if-match": `"${etag}"` });
+
 /** Replaces `current`, or creates the object if that is null. Fails instead of overwriting another version. */
 export const save = (target, current, fields) =>
-  send("PUT", target, fields, current ? { "if-match": `"${current.etag}"` } : { "if-none-match": "*" });
+  send("PUT", target, fields, current ? ifUnchanged(current) : { "if-none-match": "*" });
+
+/** Deletes `current`. Fails instead of deleting another version, or another object with its name. */
+export const remove = (target, current) => send("DELETE", target, undefined, ifUnchanged(current));
 
 /** Fetches JSON, as `fetchFromNode` describes. */
 export async function request(target, options) {

@@ -91,8 +91,10 @@ export function openForm({ title, fields, verb = "Save", isDangerous = false, su
     } catch (error) {
       if (error instanceof ConfirmationRequired) {
         closeDialog(dialog);
-        const fields = [h("p", {}, "This change widens access as a side effect. Nothing has changed yet."), accessChanges(error.body)];
-        openForm({ title, fields, verb: "Widen access", isDangerous: true, submit: error.confirm, result });
+        const widens = Boolean(error.body.access_changes);
+        const why = widens ? "This change widens access as a side effect." : "This change may be a mistake.";
+        const fields = [h("p", {}, `${why} Nothing has changed yet.`), accessChanges(error.body), otherWarnings(error.body)];
+        openForm({ title, fields, verb: widens ? "Widen access" : "Continue", isDangerous: true, submit: error.confirm, result });
         return;
       }
       if (!(error instanceof Unauthorized)) problem.replaceChildren(h("span", {}, sentence(error.message)));

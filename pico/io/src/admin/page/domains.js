@@ -1,11 +1,12 @@
 // The custom domains, with the DNS records that they still need.
 
-import { identity, objectPath, save, send } from "./api.js";
+import { identity, objectPath, remove, save } from "./api.js";
 import { badge, card, cursorPager, endpointLink, table } from "./components.js";
 import { confirmAction, createButton, inputField, openForm, withActions } from "./dialogs.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
 import { endpointFilter, manageHeading, objectFilters, objectParameters } from "./manage.js";
+import { queryString } from "./router.js";
 
 const domainDetails = (domain) => [
   h("p", {}, domain.message.startsWith(domain.name) ? domain.message : sentence(domain.message)),
@@ -43,6 +44,10 @@ const editDomain = (domain) => openForm({
   result: (saved) => saved.missing_records.length > 0 && domainDetails(saved),
 });
 
-const removeDomain = ({ name }) => confirmAction("Remove", `domain ${name}`,
-  identity.tenant ? "The domain no longer leads to your endpoint." : "This removes the domain from its endpoint, and all tenants' claims to it.",
-  () => send("DELETE", objectPath("domains", name)));
+// Several endpoints can have a row for one name, so the request names the row's endpoint.
+function removeDomain(domain) {
+  const { name, endpoint, verified } = domain;
+  const consequence = verified ? `${name} no longer leads to ${endpoint}.` : "This removes only the claim, and does not change where the name leads.";
+  confirmAction("Remove", verified ? `domain ${name} of ${endpoint}` : `claim of ${endpoint} to ${name}`, consequence,
+    () => remove(objectPath("domains", name) + queryString({ endpoint }), domain));
+}

@@ -1,6 +1,6 @@
 // The public ports of TCP and UDP endpoints.
 
-import { objectPath, send } from "./api.js";
+import { objectPath, remove, send } from "./api.js";
 import { badge, card, cursorPager, detail, endpointLink, table } from "./components.js";
 import { choiceField, confirmAction, createButton, inputField, openForm, withActions } from "./dialogs.js";
 import { h } from "./dom.js";
@@ -38,5 +38,5 @@ const addPort = () => openForm({
   result: portDetails,
 });
 
-const deletePort = ({ port }) => confirmAction("Delete", `port ${port}`,
-  "The port closes on all nodes. Open TCP connections continue.", () => send("DELETE", objectPath("ports", port)));
+const deletePort = (port) => confirmAction("Delete", port.endpoint ? `port ${port.port} of ${port.endpoint}` : `port ${port.port}`,
+  "The port closes on all nodes. Open TCP connections continue.", () => remove(objectPath("ports", port.port), port));

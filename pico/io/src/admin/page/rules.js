@@ -3,7 +3,7 @@
 // page.rs defines RULE_KEYS from the server's table. Each key has a `name`, a `help` text and, unless
 // it is a switch, the kind of each `item` of its list.
 
-import { objectPath, save, send } from "./api.js";
+import { objectPath, remove, save } from "./api.js";
 import { card, commaList, cursorPager, detail, table } from "./components.js";
 import {
   choiceField, confirmAction, createButton, inputField, openForm, splitItems, textField, withActions,
@@ -89,5 +89,5 @@ function editRule(rule) {
   });
 }
 
-const deleteRule = ({ endpoint }) => confirmAction("Delete", `rule for ${endpoint}`,
-  "Its restrictions no longer apply, which can make the endpoint public.", () => send("DELETE", objectPath("rules", endpoint)));
+const deleteRule = (rule) => confirmAction("Delete", `rule for ${rule.endpoint}`,
+  "Its restrictions no longer apply, which can make the endpoint public.", () => remove(objectPath("rules", rule.endpoint), rule));

@@ -1,6 +1,6 @@
 // The list of tenants, and the page of one tenant.
 
-import { identity, objectPath, save, send } from "./api.js";
+import { identity, ifUnchanged, objectPath, remove, save, send } from "./api.js";
 import { badge, card, cursorPager, empty, facts, relativeTime, table } from "./components.js";
 import { credentialsCard } from "./credentials.js";
 import { button, choiceField, confirmAction, createButton, inputField, openForm, textField } from "./dialogs.js";
@@ -87,7 +87,7 @@ function editTenant(tenant) {
       const ports = Number(values.ports);
       const path = objectPath("tenants", tenant?.name ?? values.name.trim());
       // JavaScript rounds large numbers, so unchanged metadata is not sent back.
-      if (tenant && values.metadata === metadataText(tenant, 2)) return send("PATCH", path, { limits, ports }, { "if-match": `"${tenant.etag}"` });
+      if (tenant && values.metadata === metadataText(tenant, 2)) return send("PATCH", path, { limits, ports }, ifUnchanged(tenant));
       const adopt = values.adopt ? true : undefined;
       const saved = await save(path, tenant, { limits, ports, adopt, metadata: JSON.parse(values.metadata.trim() || "{}") });
       location.assign(href("tenants", saved.name));
@@ -96,15 +96,15 @@ function editTenant(tenant) {
   });
 }
 
-const toggleSuspension = ({ name, suspended }) => confirmAction(suspended ? "Resume" : "Suspend", `tenant ${name}`,
+const toggleSuspension = ({ name, suspended, etag }) => confirmAction(suspended ? "Resume" : "Suspend", `tenant ${name}`,
   suspended ? "Its agents and clients can connect again." : "Its tunnels close, and its agents and clients are refused until you resume it.",
-  () => send("PATCH", objectPath("tenants", name), { suspended: !suspended }));
+  () => send("PATCH", objectPath("tenants", name), { suspended: !suspended }, ifUnchanged({ etag })));
 
-const deleteTenant = ({ name }) => confirmAction("Delete", `tenant ${name}`,
+const deleteTenant = ({ name, etag }) => confirmAction("Delete", `tenant ${name}`,
   "This closes its tunnels, and deletes its credentials, rules, domains, ports, history and usage. "
     + `Admin tokens stay valid until you run pico revoke subject ${name}. To undo the deletion, you need a backup.`,
   async () => {
-    const response = await send("DELETE", objectPath("tenants", name));
+    const response = await remove(objectPath("tenants", name), { etag });
     location.assign(href("tenants"));
     return response;
   });
