@@ -13,15 +13,24 @@ http:
       service: clients
       middlewares: [only-what-is-seen, other-node]
       tls: {}
+    # Traefik repeats these requests if a reused connection breaks, so they get a new connection.
+    once:
+      rule: >-
+        HostRegexp(`^.+\.example\.com$`) && (Method(`TRACE`)
+        || HeaderRegexp(`Idempotency-Key`, `.*`) || HeaderRegexp(`X-Idempotency-Key`, `.*`))
+      priority: 2
+      service: once
+      middlewares: [only-what-is-seen, other-node]
+      tls: {}
     grpc:
       rule: HostRegexp(`^.+\.example\.com$`) && HeaderRegexp(`Content-Type`, `^application/grpc($|[+;])`)
-      priority: 2
+      priority: 3
       service: grpc
       middlewares: [only-what-is-seen, other-node]
       tls: {}
     agents:
       rule: Host(`tunnel.example.com`) && PathPrefix(`/pico/`)
-      priority: 3
+      priority: 4
       service: agents
       middlewares: [other-node]
       tls: {}
@@ -37,6 +46,9 @@ http:
       retry:
         attempts: 2
 
+  serversTransports:
+    no-reuse: { maxIdleConnsPerHost: -1 }
+
   services:
     clients:
       loadBalancer:
@@ -48,9 +60,11 @@ http:
           port: 8003
           interval: 1s
           timeout: 1s
-        servers:
+        servers: &nodes
           - url: http://pico-1:8001
           - url: http://pico-2:8001
+    once:
+      loadBalancer: { healthCheck: *ready, servers: *nodes, serversTransport: no-reuse }
     # gRPC requires HTTP/2 to the nodes.
     grpc:
       loadBalancer:

@@ -70,7 +70,9 @@ server:
   ingress:
     enabled: false
     className: ""
-    annotations: {}
+    annotations:
+      # ingress-nginx would repeat a PUT or DELETE that a node may have received.
+      nginx.ingress.kubernetes.io/proxy-next-upstream: "off"
     hosts: []
     # The TLS Secret with the certificate for the hosts.
     tlsSecret: ""

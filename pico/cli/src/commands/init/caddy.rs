@@ -47,6 +47,14 @@ https:// {{
     request_header -Client-Cert*
     @grpc header Content-Type application/grpc*
     reverse_proxy @grpc h2c://{node}
+    # Caddy repeats these requests if a reused connection breaks, so they get a new connection.
+    @once `method('TRACE') || header({{'Idempotency-Key': '*'}}) || header({{'X-Idempotency-Key': '*'}})`
+    reverse_proxy @once {node} {{
+        transport http {{
+            compression off
+            keepalive off
+        }}
+    }}
     reverse_proxy {node} {{
         transport http {{
             compression off

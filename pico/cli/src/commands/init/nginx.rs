@@ -141,6 +141,7 @@ fn render_proxy_directives(domain: &str) -> String {
             "\
 {text}{module}_ignore_headers X-Accel-Redirect X-Accel-Charset;
 {module}_intercept_errors off;
+{module}_next_upstream off;
 {module}_ssl_server_name on;
 {module}_ssl_name {domain};
 {module}_ssl_verify off;
@@ -179,6 +180,7 @@ client_body_timeout 24h;
 send_timeout 6m;
 
 # Pico trusts X-Forwarded-* headers from nginx, so set or remove each one that a service uses.
+# nginx must not repeat requests, because a repeated PUT can undo a later write.
 # The connection to Pico stays on loopback, and needs no certificate verification.
 {http}
 # gRPC is a separate nginx module with its own settings.
