@@ -430,9 +430,14 @@
   killed-by: { tests: [simulator::silence::swallowed] }
 - name: swallowed-unsafe-request-is-sent-again
   file: core/src/proxy/call/second_attempt.rs
-  find: "[Method::GET, Method::HEAD, Method::OPTIONS]"
-  replace: "[Method::GET, Method::HEAD, Method::DELETE]"
+  find: is_repeatable(&head.method)
+  replace: (is_repeatable(&head.method) || head.method == "DELETE")
   killed-by: { tests: [simulator::silence::swallowed] }
+- name: put-and-delete-are-retried-after-they-arrived
+  file: core/src/proxy/call/record.rs
+  find: is_some_and(is_repeatable)
+  replace: is_some_and(|method| is_repeatable(method) || method.is_idempotent())
+  killed-by: { simulator: replay ../found/agent-crashes-during-writes.yaml }
 - name: udp-flow-stays-on-a-silent-route
   file: core/src/node/worker/router/flow_moves.rs
   find: "if has_session {"

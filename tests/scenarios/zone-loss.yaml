@@ -15,4 +15,4 @@ load:
 heal: 2m
 faults:
   - { fault: power-loss, who: zone-1, at: 30s, back: 1m }
-expect: { failed: 7, median: 25ms, p99: 450ms, max: 21s }
+expect: { failed: 11, median: 25ms, p99: 450ms, max: 21s }

@@ -319,9 +319,9 @@ impl Plan {
         self.is(Kind::HalfClose)
     }
 
-    /// Returns whether the request is idempotent and may therefore run twice.
-    pub fn is_idempotent(&self) -> bool {
-        self.method != "POST"
+    /// Returns whether the request changes nothing, and may therefore run twice.
+    pub fn is_read_only(&self) -> bool {
+        matches!(self.method, "GET" | "HEAD" | "OPTIONS")
     }
 
     /// Returns whether the service fails this request on purpose.

@@ -73,8 +73,8 @@ pub fn checkers() -> Vec<Checker> {
         Checker::new(
             7,
             "once",
-            "a non-idempotent request reaches a service at most once, and an idempotent request \
-             at most four times",
+            "a GET, HEAD or OPTIONS request reaches a service at most four times, and any other \
+             request at most once",
             with_state(once::Checker::check),
         ),
         Checker::new(

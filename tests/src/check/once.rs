@@ -1,4 +1,4 @@
-//! Invariant 7: non-idempotent requests are delivered at most once.
+//! Invariant 7: only GET, HEAD and OPTIONS requests are delivered more than once.
 
 use super::{Cursor, Violation};
 use crate::run::Run;
@@ -18,7 +18,7 @@ impl Checker {
                 run.verdicts.judge();
                 let count = self.arrived.entry(arrival.id).or_default();
                 *count += 1;
-                let most = if run.work.plan(arrival.id).is_idempotent() { TRIES_MAX } else { 1 };
+                let most = if run.work.plan(arrival.id).is_read_only() { TRIES_MAX } else { 1 };
                 if *count > most {
                     let what = format!("reached a service {count} times");
                     return Err(Violation::of_arrival(run, machine, arrival).because(&what));
@@ -29,6 +29,6 @@ impl Checker {
     }
 }
 
-/// The maximum number of times that an idempotent request may reach a service. The node makes up to
+/// The maximum number of times that a read-only request may reach a service. The node makes up to
 /// two attempts, and the agent makes up to two for each of those.
 const TRIES_MAX: usize = 4;

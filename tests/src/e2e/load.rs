@@ -33,7 +33,7 @@ pub struct Pace {
     pub per_second: u32,
     /// The number of concurrent clients.
     pub clients: u32,
-    /// The HTTP method. Pico retries failed requests whose method is idempotent.
+    /// The HTTP method. Pico repeats only GET, HEAD and OPTIONS.
     pub method: &'static str,
 }
 

@@ -79,7 +79,7 @@ pub fn plan(plan: &Plan, endpoint: &str) -> Vec<String> {
         let how = if plan.aborts_with_reset { "RST" } else { "FIN" };
         put(&mut service, format_args!("; the service aborts with {how} after {cut} bytes"));
     }
-    let twice = if plan.is_idempotent() { "may" } else { "must not" };
+    let twice = if plan.is_read_only() { "may" } else { "must not" };
     vec![client, service, format!("the request {twice} be delivered twice")]
 }
 

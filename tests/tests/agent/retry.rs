@@ -131,13 +131,13 @@ enum Moment {
 }
 
 #[test]
-fn call_is_retried_only_if_unsent_or_idempotent_and_unanswered() {
+fn call_is_retried_only_if_unsent_or_read_only_and_unanswered() {
     use Moment::{Interim, Sent, Unsent};
     for method in ["GET", "HEAD", "PUT", "DELETE", "OPTIONS", "POST", "PATCH", "BREW"] {
-        let idempotent = !matches!(method, "POST" | "PATCH" | "BREW");
+        let is_read_only = matches!(method, "GET" | "HEAD" | "OPTIONS");
         for moment in [Unsent, Sent, Interim] {
             for body in [0, 10, 60_000] {
-                let again = moment == Unsent || (moment == Sent && idempotent);
+                let again = moment == Unsent || (moment == Sent && is_read_only);
                 second_try(method, moment, body, again);
             }
         }

@@ -1,5 +1,5 @@
 //! Tests which requests are retried, for each method and each stage at which the upstream or the
-//! connection to the service is lost. A non-idempotent request must never reach a service twice.
+//! connection to the service is lost. Only GET, HEAD and OPTIONS may reach a service twice.
 
 use pico_sim::e2e::{
     Agent, Client, Head, Pair, Process, Scripted, Server, Service, behind_time, dead_address, until,
@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 pico_sim::once!(
-    only_idempotent_requests_are_retried_after_an_agent_is_lost,
-    only_idempotent_requests_are_retried_after_an_agent_on_another_node_is_lost,
+    only_read_only_requests_are_retried_after_an_agent_is_lost,
+    only_read_only_requests_are_retried_after_an_agent_on_another_node_is_lost,
     any_method_is_retried_on_another_agent_if_the_service_is_unreachable,
-    only_idempotent_requests_are_retried_after_a_service_connection_breaks,
+    only_read_only_requests_are_retried_after_a_service_connection_breaks,
     post_runs_exactly_once_when_the_service_closes_idle_connections,
 );
 
@@ -37,26 +37,27 @@ enum Moment {
 
 /// The test cases: a method, the stage at which the upstream is lost, and whether a retry is
 /// expected.
-const ROWS: [(&str, Moment, bool); 26] = [
+const ROWS: [(&str, Moment, bool); 27] = [
     ("GET", Moment::Head, true),
     ("HEAD", Moment::Head, true),
-    ("PUT", Moment::Head, true),
-    ("DELETE", Moment::Head, true),
+    ("PUT", Moment::Head, false),
+    ("DELETE", Moment::Head, false),
     ("OPTIONS", Moment::Head, true),
-    ("TRACE", Moment::Head, true),
+    ("TRACE", Moment::Head, false),
     ("POST", Moment::Head, false),
     ("PATCH", Moment::Head, false),
     ("BREW", Moment::Head, false),
-    ("PUT", Moment::Part, true),
-    ("DELETE", Moment::Part, true),
+    ("PUT", Moment::Part, false),
+    ("DELETE", Moment::Part, false),
     ("GET", Moment::Part, true),
     ("POST", Moment::Part, false),
     ("PATCH", Moment::Part, false),
-    ("PUT", Moment::Whole, true),
-    ("DELETE", Moment::Whole, true),
+    ("GET", Moment::Whole, true),
+    ("PUT", Moment::Whole, false),
+    ("DELETE", Moment::Whole, false),
     ("POST", Moment::Whole, false),
     ("PATCH", Moment::Whole, false),
-    ("PUT", Moment::Long, false),
+    ("GET", Moment::Long, false),
     ("POST", Moment::Long, false),
     ("GET", Moment::Interim, false),
     ("PUT", Moment::Interim, false),
@@ -66,12 +67,12 @@ const ROWS: [(&str, Moment, bool); 26] = [
     ("POST", Moment::Begun, false),
 ];
 
-fn only_idempotent_requests_are_retried_after_an_agent_is_lost(on: Pair) {
+fn only_read_only_requests_are_retried_after_an_agent_is_lost(on: Pair) {
     let server = Server::start(on.server, &[]);
     lose_all(on, &server, &server);
 }
 
-fn only_idempotent_requests_are_retried_after_an_agent_on_another_node_is_lost(on: Pair) {
+fn only_read_only_requests_are_retried_after_an_agent_on_another_node_is_lost(on: Pair) {
     let far = Server::start(on.server, &["--workers", "1"]);
     let join = far.gossip.to_string();
     let near = Server::start(on.server, &["--workers", "1", "--cluster.join", &join]);
@@ -195,13 +196,13 @@ fn any_method_is_retried_on_another_agent_if_the_service_is_unreachable(on: Pair
     }
 }
 
-fn only_idempotent_requests_are_retried_after_a_service_connection_breaks(on: Pair) {
+fn only_read_only_requests_are_retried_after_a_service_connection_breaks(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
     let empty = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 0\r\n\r\n";
     for method in ["GET", "HEAD", "PUT", "DELETE", "OPTIONS", "POST", "PATCH", "BREW"] {
-        let may_run_twice = !["POST", "PATCH", "BREW"].contains(&method);
+        let may_run_twice = ["GET", "HEAD", "OPTIONS"].contains(&method);
         let mut client = server.client();
         client.head("GET", "/", "a", "");
         let mut kept = service.accept();
@@ -211,7 +212,7 @@ fn only_idempotent_requests_are_retried_after_a_service_connection_breaks(on: Pa
         client.head(method, "/", "a", "content-length: 5\r\n");
         client.send("hello").expect("the write succeeds");
         if !may_run_twice {
-            // A non-idempotent request uses a new connection, which cannot race with an idle close.
+            // Such a request uses a new connection, which cannot race with an idle close.
             kept = service.accept();
         }
         assert_eq!(kept.next_head().word(0), method);
@@ -254,13 +255,13 @@ fn post_runs_exactly_once_when_the_service_closes_idle_connections(on: Pair) {
     let _agent = Agent::start(on.agent, &server, "a", &address);
     let mut client = server.client();
     for turn in 0..200 {
-        for method in ["PUT", "POST"] {
+        for method in ["GET", "PUT", "POST"] {
             let path = format!("/{method}/{turn}");
             let status = client.call(method, &path, "a", "hello").status;
             let ran = ran.lock().expect("no panic").get(&path).copied().unwrap_or(0);
             match (method, status) {
-                ("PUT", 200) => assert!(ran > 0),
-                ("POST", 200) => assert_eq!(ran, 1),
+                ("GET", 200) => assert!(ran > 0),
+                (_, 200) => assert_eq!(ran, 1),
                 (_, status) => panic!("{method}: {status}"),
             }
         }

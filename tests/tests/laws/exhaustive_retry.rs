@@ -23,7 +23,7 @@ struct Asked {
     held: bool,
 }
 
-const ASKED: [Asked; 6] = [
+const ASKED: [Asked; 7] = [
     Asked { method: Method::GET, head: "Host: a.b\r\n\r\n", rest: "", held: true },
     Asked {
         method: Method::POST,
@@ -44,7 +44,13 @@ const ASKED: [Asked; 6] = [
         held: true,
     },
     Asked {
-        method: Method::PUT,
+        method: Method::GET,
+        head: "Host: a.b\r\nContent-Length: 6\r\n\r\nab",
+        rest: "cdef",
+        held: true,
+    },
+    Asked {
+        method: Method::GET,
         head: "Host: a.b\r\nContent-Length: 12\r\n\r\n0123456789",
         rest: "ab",
         held: false,
@@ -356,7 +362,7 @@ fn play(choices: &mut Choices, steps: usize) {
         }
         let spoken = asked.head.len() + asked.rest.len() - rest.len();
         let body = spoken - asked.head.find("\r\n\r\n").expect("a head") - 4;
-        let harmless = asked.method.is_idempotent() || step == Step::Reset { started: false };
+        let harmless = asked.method == Method::GET || step == Step::Reset { started: false };
         let may = fails && harmless && !begun && tries == 1 && body <= 8;
         assert!(body <= 8 || !asked.held);
         let other = 1 - at;
@@ -407,13 +413,13 @@ fn finish(world: &mut World, asked: &Asked, rest: &str) {
     }
 }
 
-/// Asserts the invariants of retries: at most two attempts, at most one execution of a
-/// non-idempotent request, and an intact body.
+/// Asserts the invariants of retries: at most two attempts, at most one execution of a request
+/// that writes, and an intact body.
 fn judge(world: &World, asked: &Asked) {
     let all = || world.ups.iter().flat_map(|up| &up.calls);
     let ran = all().filter(|call| !call.unstarted).count();
     assert!(all().count() <= 2, "more than two tries");
-    assert!(asked.method.is_idempotent() || ran <= 1, "{} may have run twice", asked.method);
+    assert!(asked.method == Method::GET || ran <= 1, "{} may have run twice", asked.method);
     let body = format!("{}{}", asked.head.split("\r\n\r\n").nth(1).unwrap_or(""), asked.rest);
     for call in all() {
         assert!(body.as_bytes().starts_with(&call.body), "the upstream received a different body");
@@ -422,7 +428,7 @@ fn judge(world: &World, asked: &Asked) {
 }
 
 #[test]
-fn request_gets_one_response_and_runs_twice_only_if_idempotent() {
+fn request_gets_one_response_and_runs_twice_only_if_read_only() {
     let steps = pico_sim::effort::of(2, 4, 4);
     exhaust::all("one request, two upstreams", steps + 1, 500_000, |choices| play(choices, steps));
 }

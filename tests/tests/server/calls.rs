@@ -246,7 +246,7 @@ fn retry_respects_the_flow_control_window_of_the_new_agent() {
     let window = Limits::default().window_bytes;
     let body = "x".repeat(window);
     let some = window / 2 + 1;
-    let head = "PUT / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n";
+    let head = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n";
     let mut rig = Rig::new(1);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     let client = rig.ask(0, &format!("{head}Content-Length: {}\r\n\r\n", 3 * window));

@@ -39,7 +39,8 @@ fn services(run: &Run, nodes: &[usize], period: Range<u64>) -> Vec<String> {
 
 #[test]
 fn requests_stay_in_their_region_until_its_agent_stops() {
-    let run = live(two_regions());
+    // With this seed, the clients use every node.
+    let run = live(Case { seed: 1, ..two_regions() });
     for node in 0..4 {
         assert_eq!(services(&run, &[node], 20..35), [format!("service-{}", node % 2)], "{node}");
     }

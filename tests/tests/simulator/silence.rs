@@ -124,7 +124,7 @@ fn duplicates(run: &Run) -> Vec<u64> {
 }
 
 fn is_safe(run: &Run, id: u64) -> bool {
-    matches!(run.work.plan(id).method, "GET" | "HEAD")
+    run.work.plan(id).is_read_only()
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The request of a call: what to pass to the service when, and whether a retry is safe.
 
-use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::head::{Fields, RequestHead, is_repeatable};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::StreamEvent;
 use bytes::{Buf as _, BytesMut};
@@ -41,10 +41,10 @@ pub(crate) struct Request {
 /// forwarded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
-    /// A non-idempotent request, which must reach the service at most once.
-    NonIdempotent,
-    /// An idempotent request, which can be retried (RFC 9110, section 9.2.2).
-    Idempotent,
+    /// A request that must reach the service at most once.
+    AtMostOnce,
+    /// A request that can be retried even if the service may have received it.
+    Repeatable,
     /// An upgrade request that the service has not yet accepted or declined. It must reach the
     /// service at most once.
     Upgrade,
@@ -84,8 +84,8 @@ impl Request {
     ) -> Self {
         let kind = match upgrade {
             Some(_) => Kind::Upgrade,
-            None if head.method.is_idempotent() => Kind::Idempotent,
-            None => Kind::NonIdempotent,
+            None if is_repeatable(&head.method) => Kind::Repeatable,
+            None => Kind::AtMostOnce,
         };
         Self {
             kind,
@@ -125,8 +125,8 @@ impl Request {
         self.retries
     }
 
-    pub(crate) fn is_idempotent(&self) -> bool {
-        self.kind == Kind::Idempotent
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.kind == Kind::Repeatable
     }
 
     /// Returns `true` for an upgrade request that the service has not yet accepted or declined.
@@ -136,7 +136,7 @@ impl Request {
 
     /// Returns `false` for upgrades, which cannot carry trailers.
     pub(crate) fn allows_trailers(&self) -> bool {
-        matches!(self.kind, Kind::Idempotent | Kind::NonIdempotent)
+        matches!(self.kind, Kind::Repeatable | Kind::AtMostOnce)
     }
 
     /// Returns `true` if a request that has not been sent yet has a body.
@@ -211,7 +211,7 @@ impl Request {
     ) -> bool {
         self.complete = end;
         let passes = sent.is_some() && !self.is_upgrade();
-        let is_final = sent == Some(true) && !self.is_idempotent();
+        let is_final = sent == Some(true) && !self.is_repeatable();
         let is_long = |replay: &ReplayBuffer| replay.body.len().saturating_add(bytes.len()) > limit;
         self.replay_buffer.take_if(|replay| passes && (is_final || is_long(replay)));
         self.buffer(bytes, end);
@@ -255,7 +255,7 @@ impl Request {
     pub(crate) fn decline_upgrade(&mut self) {
         if self.is_upgrade() {
             self.complete |= self.upgrade_body_left == 0;
-            self.kind = Kind::NonIdempotent;
+            self.kind = Kind::AtMostOnce;
         }
     }
 
@@ -270,7 +270,7 @@ impl Request {
     /// `true` if a retry is `wanted` and safe.
     pub(super) fn try_prepare_retry(&mut self, wanted: bool, sent: bool) -> bool {
         self.may_have_reached_service |= sent;
-        let again = wanted && self.replay_buffer.is_some() && (!sent || self.is_idempotent());
+        let again = wanted && self.replay_buffer.is_some() && (!sent || self.is_repeatable());
         if again {
             self.already_credited_bytes = self.credited_bytes;
             self.retries += 1;

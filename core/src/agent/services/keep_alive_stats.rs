@@ -1,9 +1,9 @@
 //! Estimates how long a service keeps the idle connections of one endpoint alive.
 //!
 //! Some services close idle connections without notice. If a request races with such a close, the
-//! agent cannot determine whether the service read it, so a non-idempotent request cannot be
-//! retried. Non-idempotent requests therefore reuse an idle connection only after the service has
-//! been seen to keep connections alive for long enough.
+//! agent cannot determine whether the service read it, so it can retry only GET, HEAD and OPTIONS.
+//! Other requests therefore reuse an idle connection only after the service has been seen to keep
+//! connections alive for long enough.
 
 use crate::basics::time::Instant;
 use core::time::Duration;

@@ -62,7 +62,7 @@ impl Pool {
         let (index, &IdleConn { conn, since, .. }) = own.clone().rfind(|(_, idle)| fits(idle))?;
         seen.record_idle_survival(now.since(own.next()?.1.since));
         // An in-process service never loses a request by closing an idle connection.
-        let once = !request.is_idempotent()
+        let once = !request.is_repeatable()
             && request.client_connection_id().is_none()
             && request.peer().is_none();
         if once && !seen.is_safe_to_reuse(now, now.since(since)) {

@@ -74,6 +74,14 @@ impl RequestHead {
     }
 }
 
+/// Returns whether a request with `method` may be sent again once a service may have received it.
+///
+/// An idempotent method (RFC 9110, section 9.2.2) is not enough. A service can finish the first copy
+/// of a PUT or DELETE after the second has been answered, and so undo the client's next write.
+pub(crate) fn is_repeatable(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
+}
+
 /// An absolute-form request target (RFC 9112, section 3.2.2), without its scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Absolute<'a> {

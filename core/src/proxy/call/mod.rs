@@ -96,7 +96,7 @@ pub(crate) struct Call {
 /// The origin of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Caller {
-    /// The call comes from a client, and has this response timeout. This node retries idempotent
+    /// The call comes from a client, and has this response timeout. This node retries repeatable
     /// requests, cancels a request body that the callee does not need, and enforces the timeout.
     Client(Duration),
     /// The call was forwarded by another node. That node handles retries and the response timeout,

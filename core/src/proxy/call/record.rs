@@ -5,7 +5,9 @@ use crate::basics::prelude::*;
 use crate::basics::reason::{Ending, Reason};
 use crate::basics::time::Instant;
 use crate::interface::log_event;
-use crate::protocols::head::{RequestHead, ResponseHead, loggable_path, to_string_lossy};
+use crate::protocols::head::{
+    RequestHead, ResponseHead, is_repeatable, loggable_path, to_string_lossy,
+};
 use crate::protocols::resume::ResumeReason;
 use crate::routing::Target;
 use http::{Method, StatusCode};
@@ -78,10 +80,10 @@ impl Record {
         Self { started_at: now, id, method, ..Self::default() }
     }
 
-    /// Returns `true` if the request method is idempotent (RFC 9110, section 9.2.2), or the call
-    /// opens a TCP connection, which carries no data before the response.
-    pub(crate) fn is_idempotent(&self) -> bool {
-        self.method.as_ref().is_some_and(Method::is_idempotent) || self.is_tcp() && !self.is_udp
+    /// Returns `true` if the request method [is repeatable](is_repeatable), or the call opens a TCP
+    /// connection, which carries no data before the response.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.method.as_ref().is_some_and(is_repeatable) || self.is_tcp() && !self.is_udp
     }
 
     /// Returns `true` if the call is a connection to a TCP endpoint.

@@ -138,11 +138,11 @@ impl Call {
     /// Returns `true` if the call can be retried after this failure.
     ///
     /// A retry requires that no response has been seen, that the request body can be replayed, and
-    /// that the request is idempotent or never started. A refused call is retried up to
+    /// that the request is repeatable or never started. A refused call is retried up to
     /// [`REFUSALS_MAX`] times, and a lost call only once.
     fn may_retry(&self, failed: AttemptFailure) -> bool {
-        let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
-        let harmless = !self.may_have_reached_service || idempotent;
+        let is_repeatable = self.caller != Caller::Node && self.record.is_repeatable();
+        let harmless = !self.may_have_reached_service || is_repeatable;
         let left = if failed.is_refusal() {
             self.refusals < REFUSALS_MAX
         } else {
@@ -192,8 +192,7 @@ pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
         Retry::Full => Reason::Overloaded,
         // Refusals during this node's own drain do not go through this function.
         Retry::Busy | Retry::Leaving | Retry::Unavailable => reason,
-        // No upstream could be reached, so the client can safely retry even a non-idempotent
-        // request.
+        // No upstream could be reached, so the client can safely retry any request.
         Retry::Lost | Retry::Silent | Retry::Stale | Retry::Opaque => Reason::NoUpstream,
     }
 }

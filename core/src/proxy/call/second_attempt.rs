@@ -5,28 +5,24 @@ use super::{Action, Call, Caller, ResponseProgress, Stage};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::protocols::head::RequestHead;
+use crate::protocols::head::{RequestHead, is_repeatable};
 use crate::protocols::http1::rules;
 use crate::routing::{HEADER, RouteKey, Target};
-use http::Method;
 
 impl Call {
     /// Returns the target and the endpoint of a request that has no response, and that two services
     /// may run at the same time.
-    ///
-    /// An idempotent method is not enough, because a frozen agent can run its copy much later.
     pub(crate) fn repeatable_route(&self) -> Option<(Target, &RouteKey)> {
         let Stage::InFlight(target) = self.stage else { return None };
         let (endpoint, head) = self.retry_request.as_ref()?;
-        let is_safe = [Method::GET, Method::HEAD, Method::OPTIONS].contains(&head.method);
         let has_no_body =
             self.record.bytes_in == 0 && self.request_body.has_ended_without_trailers();
         let has_header = |name: &&str| head.fields.get(name).is_some();
-        let is_repeatable = is_safe
+        let may_repeat = is_repeatable(&head.method)
             && has_no_body
             && !self.retried_after_loss
             && !["upgrade", rules::CONNECTION_ID_HEADER].iter().any(has_header);
-        is_repeatable.then_some((target, endpoint))
+        may_repeat.then_some((target, endpoint))
     }
 
     /// Returns the head for a second attempt, once the request has waited long enough for one.

@@ -214,8 +214,7 @@ fn idle_service_connection_is_reused_until_the_service_closes_it() {
     assert!(way.asked(other).starts_with(GET));
     way.answer(other, OK);
     assert_eq!(way.heard(client), TOLD);
-    // A non-idempotent request avoids idle connections that the service might close, and is not
-    // retried.
+    // A POST avoids idle connections that the service might close, and is not retried.
     way.say(client, request("POST / HTTP/1.1", "Content-Length: 0\r\n").as_bytes());
     let other = way.service();
     assert!(way.asked(other).starts_with("POST"));

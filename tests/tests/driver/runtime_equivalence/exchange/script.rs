@@ -56,7 +56,8 @@ impl Stage {
         client.hear("hello");
 
         // Send the bodies in pieces. Each piece arrives before the next one is sent.
-        client.say(&head("PUT /pieces", "Content-Length: 12\r\n"));
+        // Only a request that can be repeated reuses the connection at once.
+        client.say(&head("OPTIONS /pieces", "Content-Length: 12\r\n"));
         service.hear("\r\n\r\n");
         for piece in ["one,", "two,", "last"] {
             client.say(piece);
@@ -70,7 +71,7 @@ impl Stage {
         }
 
         // Stream chunked bodies with trailers in both directions at once.
-        client.say(&head("PUT /chunks", "Transfer-Encoding: chunked\r\nTrailer: x-sum\r\n"));
+        client.say(&head("OPTIONS /chunks", "Transfer-Encoding: chunked\r\nTrailer: x-sum\r\n"));
         service.hear("\r\n\r\n");
         service.say("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
         client.hear("\r\n\r\n");

@@ -363,7 +363,7 @@ impl Walk<'_> {
     }
 
     /// Matches request `number` with the next request at the service, and with its retry if there
-    /// was one. Only idempotent requests may be retried. Returns the index of the attempt that was
+    /// was one. Only read-only requests may be retried. Returns the index of the attempt that was
     /// answered.
     fn take(&mut self, number: usize) -> Result<usize, String> {
         let next = self.next;
@@ -373,7 +373,7 @@ impl Walk<'_> {
         if let Some(again) =
             self.served.get(next + 1).filter(|one| self.arrived(number, one).is_ok())
         {
-            let safe = ["GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"];
+            let safe = ["GET", "HEAD", "OPTIONS"];
             if !safe.contains(&&*method(again)) {
                 return Err(format!("request {number} was forwarded twice"));
             }
