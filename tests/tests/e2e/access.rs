@@ -17,6 +17,7 @@ pico_sim::once!(
     #[ignore = "slow"]
     denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks,
     files_of_allowed_networks_and_trusted_proxies_are_reloaded_and_fail_closed,
+    half_written_denylist_lifts_no_ban_and_holds_up_no_rule,
     client_token_passes_a_login_while_other_endpoints_stay_open,
     a_node_and_an_agent_accept_htpasswd_files,
     apparent_comment_is_part_of_the_password_and_causes_a_warning,
@@ -234,6 +235,23 @@ fn denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks(on: &Runt
     server.process.wait_for("the reload error", |line| line.contains("line 1: ").then_some(()));
     assert_eq!(ask(&mut client, ""), 403);
     until_counted(&server, 1);
+}
+
+fn half_written_denylist_lifts_no_ban_and_holds_up_no_rule(on: &Runtime) {
+    let folder = Folder::new();
+    let banned = folder.write("banned", "127.0.0.1\n");
+    let ban = "- {endpoint: a, deny-networks-file: banned}\n";
+    let server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", ban)]);
+    let mut client = server.client();
+    folder.write("rules", &format!("{ban}- {{endpoint: b, methods: PUT}}\n"));
+    // The writer starts over with each attempt, and never reaches the ban.
+    until("the new rule", || {
+        std::fs::write(&banned, "192.0.2.1\n").expect("a file");
+        let is_applied = client.call("GET", "/", "b", "").status == 405;
+        assert_eq!(ask(&mut client, ""), 403);
+        is_applied
+    });
+    until("the unchanged list", || ask(&mut client, "") == 502);
 }
 
 fn files_of_allowed_networks_and_trusted_proxies_are_reloaded_and_fail_closed(on: &Runtime) {

@@ -462,7 +462,11 @@ impl Folder {
 
     pub(crate) fn write(&self, name: &str, text: &str) -> String {
         let (path, new) = (self.0.join(name), self.0.join("new"));
-        fs::write(&new, text).and_then(|()| fs::rename(&new, &path)).expect("a file");
+        fs::write(&new, text).expect("a file");
+        // A starting process would wait for a file that has just been written.
+        let file = fs::File::options().write(true).open(&new).expect("a file");
+        file.set_modified(std::time::UNIX_EPOCH).expect("a file");
+        fs::rename(&new, &path).expect("a file");
         path.to_str().expect("a plain name").to_owned()
     }
 }

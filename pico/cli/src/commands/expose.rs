@@ -10,6 +10,7 @@ use pico_core::agent::ListenerOptions;
 use pico_io::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
 use pico_io::log::{self, Part};
 use pico_io::run::Failure;
+use pico_io::sys::file_watch::wait_for_writers;
 use pico_io::sys::platform::Platform;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -280,7 +281,7 @@ pub(super) fn run<P: Platform>(
     if super::daemon::status_file().is_some() {
         sources = sources.tolerate_broken_lists();
     }
-    let (mut agent, show) = load_settings(name, form, matches, sources)?;
+    let (mut agent, show) = wait_for_writers(|| load_settings(name, form, matches, sources))?;
     if let CommandForm::Short = form {
         agent.options.prefer_protected_agents = true;
         agent.options.machine =

@@ -10,6 +10,7 @@ use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::run::node_config::ConfigMonitor;
 use pico_io::run::server::{Plan, watch_fatal_events};
+use pico_io::sys::file_watch::wait_for_writers;
 use pico_io::sys::platform::Platform;
 use std::io;
 use std::path::PathBuf;
@@ -24,7 +25,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let found = sources.path().filter(|_| !is_named).map(str::to_owned);
     // A pipe cannot change.
     let file = sources.path().map(PathBuf::from).filter(|file| file.is_file());
-    let (mut server, _) = Server::load(sources.tolerate_broken_lists(), false)?;
+    let (mut server, _) =
+        wait_for_writers(|| Server::load(sources.tolerate_broken_lists(), false))?;
     let monitor = file.map(|file| {
         let matches = matches.clone();
         ConfigMonitor::new(file, &server, move || {

@@ -19,7 +19,7 @@ impl AuthPort {
         let keys = policy.cluster_keys.as_ref().map(|(keys, _)| keys.digest());
         let rules: BTreeSet<_> =
             policy.rules.iter().map(|rule| rule_digest(rule, &mut known)).collect();
-        let rules = self.files.rules.as_ref().map(|_| digest(&json!(rules)));
+        let rules = self.has_rules_file.then(|| digest(&json!(rules)));
         [("keys", keys), ("rules", rules)].map(|(what, digest)| {
             ToControlPlane::ConfigDigest(format!("{}.auth.{what}-file", self.name), digest)
         })

@@ -27,7 +27,7 @@ pub use token::sign;
 use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::parse::cluster_keys::parse_key_file;
-use crate::parse::text::read_reloadable;
+use crate::parse::text::{decode, read_rules};
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloadable, read};
 use crate::sys::thread::lock;
@@ -41,6 +41,7 @@ use rules::EndpointsRequirement;
 use source::KeySource;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 /// The files that configure which tokens a port accepts.
@@ -57,15 +58,8 @@ pub struct AuthPort {
     name: &'static str,
     port: Port,
     policy: Reloadable<Arc<Policy>>,
-    files: Files,
-    previous_blank_files: Arc<Mutex<PreviousBlankFiles>>,
+    has_rules_file: bool,
 }
-
-/// The files that were blank at the previous poll, or `None` at startup.
-///
-/// An emptied file withdraws all its keys or rules. A file is also empty while it is being
-/// rewritten, so a second poll must confirm it. At startup, an empty file is an error.
-type PreviousBlankFiles = Option<Vec<PathBuf>>;
 
 impl AuthPort {
     /// Loads a port's token keys and rules. `name` is the prefix of the port's configuration keys.
@@ -85,38 +79,22 @@ impl AuthPort {
         } else {
             EndpointsRequirement::Required
         };
-        let last_poll = Arc::<Mutex<PreviousBlankFiles>>::default();
-        let policy = Reloadable::open(all, {
-            let files = files.clone();
-            let last_poll = Arc::clone(&last_poll);
-            let known = Mutex::default();
-            move || {
-                let mut last_poll = lock(&last_poll);
-                let policy = files.load(name, endpoints, last_poll.as_deref(), &known);
-                last_poll.get_or_insert_default();
-                policy.map(Arc::new)
-            }
+        let has_rules_file = files.rules.is_some();
+        let files = files.clone();
+        let has_loaded = AtomicBool::new(false);
+        let known = Mutex::default();
+        let policy = Reloadable::open(all, move || {
+            let is_reload = has_loaded.swap(true, Ordering::Relaxed);
+            files.load(name, endpoints, is_reload, &known).map(Arc::new)
         })?;
-        Ok(Some(Arc::new(Self {
-            name,
-            port,
-            policy,
-            files: files.clone(),
-            previous_blank_files: last_poll,
-        })))
+        Ok(Some(Arc::new(Self { name, port, policy, has_rules_file })))
     }
 
     /// Creates a port that accepts tokens signed with `keys` and reads no files.
     pub fn ready(name: &'static str, port: Port, keys: &Keyring) -> Arc<Self> {
         let cluster_keys = Some((KeySet::from_cluster_keys(keys).into(), token::audience(name)));
         let policy = Reloadable::fixed(Arc::new(Policy { cluster_keys, ..Policy::default() }));
-        Arc::new(Self {
-            name,
-            port,
-            policy,
-            files: Files::default(),
-            previous_blank_files: Arc::default(),
-        })
+        Arc::new(Self { name, port, policy, has_rules_file: false })
     }
 
     /// Returns the port that this configuration applies to.
@@ -147,7 +125,6 @@ impl AuthPort {
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();
-        *lock(&self.previous_blank_files) = Some(self.files.blank_files());
         match &change {
             Some(Change::Applied) => {
                 log::token_policy_reloaded(self.name);
@@ -193,7 +170,7 @@ pub fn explain_token<P: Platform>(
     now: u64,
 ) -> Result<Vec<RuleVerdict>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
-    let policy = files.load("", EndpointsRequirement::Optional, None, &Mutex::default());
+    let policy = files.load("", EndpointsRequirement::Optional, false, &Mutex::default());
     let policy = policy.map_err(|wrong| wrong.join("; "))?;
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
@@ -230,25 +207,23 @@ fn is_blank_file(file: &Path) -> bool {
 }
 
 impl Files {
-    fn blank_files(&self) -> Vec<PathBuf> {
-        self.keys.iter().chain(&self.rules).filter(|file| is_blank_file(file)).cloned().collect()
-    }
-
     /// Builds a port's token policy from its key and rules files. Key sources that are already in
     /// `known` are reused, so that their cached keys survive a reload.
     fn load(
         &self,
         name: &str,
         endpoints: EndpointsRequirement,
-        last_poll: Option<&[PathBuf]>,
+        is_reload: bool,
         known: &Mutex<Vec<Weak<KeySource>>>,
     ) -> Result<Policy, Vec<String>> {
         let mut policy = Policy::default();
         let mut wrong = Vec::new();
-        let was_blank = last_poll.unwrap_or_default();
-        let is_used = |file: &&PathBuf| !(was_blank.contains(file) && is_blank_file(file));
+        // An emptied file withdraws all its keys or rules. At startup, an empty file is an error.
+        let is_used = |file: &&PathBuf| !(is_reload && is_blank_file(file));
         if let Some(file) = self.keys.as_ref().filter(is_used) {
-            match read_reloadable(file).and_then(|text| parse_key_file(file, &text)) {
+            let text = read(file).and_then(|bytes| decode(&bytes));
+            let text = text.map_err(|why| format!("{}: {why}", file.display()));
+            match text.and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
                     let keys: Keyring = keys.into_iter().collect();
                     policy.cluster_keys =
@@ -260,8 +235,8 @@ impl Files {
         if let Some(file) = self.rules.as_ref().filter(is_used) {
             let mut known = lock(known);
             policy.sources = known.iter().filter_map(Weak::upgrade).collect();
-            let rules = read_reloadable(file).map_err(|why| vec![why]).and_then(|text| {
-                rules::parse(file, &text, endpoints, last_poll.is_some(), &mut policy.sources)
+            let rules = read_rules(file).map_err(|why| vec![why]).and_then(|text| {
+                rules::parse(file, &text, endpoints, is_reload, &mut policy.sources)
             });
             match rules {
                 Ok(rules) => policy.rules = rules,
@@ -280,6 +255,7 @@ impl Files {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::file_watch::assume_complete;
     use std::fs;
 
     #[test]
@@ -296,13 +272,11 @@ mod tests {
         let valid = rule("https://issuer.test/keys");
         fs::write(&path, &valid).unwrap();
         let port = open().unwrap().unwrap();
-        for text in ["", &valid, "", &valid] {
-            fs::write(&path, text).unwrap();
-            assert!(!port.reload(), "the file was empty at only one poll");
-        }
+        fs::write(&path, "").unwrap();
+        assert!(!port.reload(), "the file may be partly written");
 
         fs::write(&path, rule("missing.json")).unwrap();
-        assert!(port.reload());
+        assert!(assume_complete(|| port.reload()));
         let sources = &port.policy.get().sources;
         assert!(sources.len() == 1 && sources[0].is_unusable());
         assert_eq!(port.invalid_files().count(), 1);

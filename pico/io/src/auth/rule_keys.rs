@@ -42,8 +42,11 @@ impl RuleKeys {
     /// Returns the keys in a file, which is read now, or at a URL, which is fetched later.
     pub(super) fn load_from(&mut self, at: Location) -> Result<Keys, String> {
         let source = self.loaded_sources.entry(at).or_insert_with_key(|at| {
-            let known = self.previous_sources.remove(at);
-            let source = known.unwrap_or_else(|| Arc::new(KeySource::new(at.clone())));
+            // A known source reloads its own keys.
+            if let Some(source) = self.previous_sources.remove(at) {
+                return Ok(source);
+            }
+            let source = Arc::new(KeySource::new(at.clone()));
             match at {
                 Location::File(file) => match read(file).and_then(|text| source.store_keys(text)) {
                     Err(why) if !self.is_reload => Err(format!("{}: {why}", file.display()))?,

@@ -3,6 +3,7 @@
 use super::is_blank;
 use super::keys::{KeySet, NO_SIGNING_KEY};
 use crate::log;
+use crate::sys::file_watch::FileWatch;
 use crate::sys::reload::read;
 use crate::sys::thread::lock;
 use crate::transport::tls::ClientTls;
@@ -24,6 +25,7 @@ pub(super) enum Keys {
 pub struct KeySource {
     pub(super) location: Location,
     state: Mutex<State>,
+    watch: Mutex<FileWatch>,
     /// Every token that waits for a fetch holds a clone, so the reference count is their number.
     waiters: Arc<()>,
 }
@@ -54,7 +56,6 @@ pub(super) struct Remote {
 }
 
 #[derive(Default)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct State {
     keys: Option<Arc<KeySet>>,
     /// The raw bytes that the keys were parsed from.
@@ -69,8 +70,6 @@ struct State {
     fetched: bool,
     /// The start times of the latest fetch and of the latest successful fetch.
     fetch_starts: [Option<Instant>; 2],
-    /// Whether the key file is invalid and the error has been reported.
-    error_reported: bool,
 }
 
 impl Keys {
@@ -94,7 +93,12 @@ impl Keys {
 
 impl KeySource {
     pub(super) fn new(location: Location) -> Self {
-        Self { location, state: Mutex::default(), waiters: Arc::default() }
+        let files = match &location {
+            Location::File(file) => vec![file.clone()],
+            Location::Url(_) => Vec::new(),
+        };
+        let watch = Mutex::new(FileWatch::new(files));
+        Self { location, state: Mutex::default(), watch, waiters: Arc::default() }
     }
 
     /// Marks a fetch as started. Returns `false` if one is in progress or the source is not a URL.
@@ -148,39 +152,37 @@ impl KeySource {
         !lock(&self.state).fetched
     }
 
-    /// Reloads the keys if the source is a file, and returns whether they changed. An invalid file
-    /// produces an error only once, until it becomes valid again.
+    /// Reloads the keys if the source is a file, and returns whether they changed. Each error is
+    /// returned only once.
     pub(super) fn reload(&self) -> Result<bool, String> {
         let Location::File(file) = &self.location else { return Ok(false) };
-        let taken = read(file).and_then(|text| self.store_keys(text));
-        let mut state = lock(&self.state);
-        match taken {
-            Ok(()) => {
-                state.error_reported = false;
-                Ok(state.changed)
-            }
-            Err(_) if std::mem::replace(&mut state.error_reported, true) => Ok(false),
-            Err(why) => Err(format!("{}: {why}", file.display())),
+        let mut watch = lock(&self.watch);
+        let Some(text) = watch.poll(|| read(file)) else { return Ok(false) };
+        let error = text.and_then(|text| self.store_keys(text)).err();
+        let is_new = watch.record(error.as_deref());
+        match error {
+            None => Ok(lock(&self.state).changed),
+            Some(why) if is_new => Err(format!("{}: {why}", file.display())),
+            Some(_) => Ok(false),
         }
     }
 
     /// Returns whether the key file was invalid at the last reload.
     pub(super) fn is_unusable(&self) -> bool {
-        lock(&self.state).error_reported
+        lock(&self.watch).has_failed()
     }
 
     /// Parses and stores keys that were read or fetched.
     pub(super) fn store_keys(&self, text: Vec<u8>) -> Result<(), String> {
-        let (is_same, had_keys, was_invalid) = {
+        let (is_same, had_keys) = {
             let state = lock(&self.state);
-            (state.raw_keys == text, state.keys.is_some(), state.error_reported)
+            (state.raw_keys == text, state.keys.is_some())
         };
         if !(is_same && had_keys) {
             let public = matches!(self.location, Location::Url(_));
-            // Removing the last usable key must not leave it in effect. A file is also empty while
-            // it is being rewritten, so wait for a second poll.
+            // Removing the last usable key must not leave it in effect.
             let is_withdrawn =
-                |why: &str| why.starts_with(NO_SIGNING_KEY) || was_invalid && is_blank(&text);
+                |why: &str| why.starts_with(NO_SIGNING_KEY) || !public && is_blank(&text);
             let keys = match KeySet::parse(&text, public) {
                 Err(why) if had_keys && is_withdrawn(&why) => {
                     log::signing_keys_ignored(&self.location.to_string(), &why);

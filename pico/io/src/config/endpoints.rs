@@ -8,7 +8,7 @@ use crate::log;
 use crate::parse::file_name;
 use crate::parse::list::{FileErrors, Items, parse_each, parse_rules};
 use crate::parse::suggest::{parse_or_suggest, unknown_key_error};
-use crate::parse::text::read_reloadable;
+use crate::parse::text::read_rules;
 use crate::sys::reload::{Change, Reloadable};
 use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
@@ -23,7 +23,6 @@ use serde_saphyr::Spanned;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// The reloadable file of endpoint rules, and the users files that it names. Each file is reloaded
@@ -47,7 +46,7 @@ struct Parsed {
 /// A file of allowed or denied networks.
 #[derive(Debug)]
 struct NetworkFile {
-    networks: Reloadable<NetworkSet>,
+    networks: Arc<Reloadable<NetworkSet>>,
     rule_indexes: Vec<usize>,
     startup_error: Option<String>,
 }
@@ -70,13 +69,14 @@ impl EndpointsFile {
         broken_lists: BrokenLists,
     ) -> Result<Arc<Self>, Vec<String>> {
         let path = file.clone();
-        let is_startup = AtomicBool::new(true);
+        let previous = Mutex::new(None::<Arc<Parsed>>);
         let make = move || {
+            let mut previous = lock(&previous);
             // A reload has previous rules to keep.
-            let is_startup = is_startup.swap(false, Ordering::Relaxed);
-            let broken_lists = if is_startup { broken_lists } else { BrokenLists::Fail };
-            let text = read_reloadable(&file).map_err(|why| vec![why])?;
-            parse(&file, &text, requires_tokens, broken_lists).map(Arc::new)
+            let broken_lists = if previous.is_none() { broken_lists } else { BrokenLists::Fail };
+            let text = read_rules(&file).map_err(|why| vec![why])?;
+            let parsed = parse(&file, &text, requires_tokens, broken_lists, previous.as_deref())?;
+            Ok(Arc::clone(previous.insert(Arc::new(parsed))))
         };
         let parsed = Reloadable::open(vec![path.clone()], make)?;
         let mut users = BTreeMap::new();
@@ -216,16 +216,23 @@ impl Parsed {
         file: &Path,
         named: &str,
         broken_lists: BrokenLists,
+        previous: Option<&Self>,
     ) -> Result<(), String> {
         let folder = file.parent().unwrap_or(Path::new(""));
         let (path, redacted_error) = match file_name::resolve(folder, named.as_ref()) {
             Ok(path) => (path, None),
             Err(why) => (folder.join(named), Some(why)),
         };
-        let list = self.network_files.entry((purpose, path.clone())).or_insert_with(|| {
+        let list = self.network_files.entry((purpose, path.clone())).or_insert_with_key(|key| {
+            // A list in use reloads itself, so a program that writes it holds up no rule.
+            let known = previous.and_then(|parsed| parsed.network_files.get(key));
+            if let Some(known) = known.filter(|list| list.networks.has_loaded()) {
+                let networks = Arc::clone(&known.networks);
+                return NetworkFile { networks, rule_indexes: Vec::new(), startup_error: None };
+            }
             let (networks, error) = network_file::open(path, purpose);
             NetworkFile {
-                networks,
+                networks: Arc::new(networks),
                 rule_indexes: Vec::new(),
                 startup_error: redacted_error.or(error),
             }
@@ -341,6 +348,7 @@ fn parse(
     text: &str,
     requires_tokens: bool,
     broken_lists: BrokenLists,
+    previous: Option<&Parsed>,
 ) -> Result<Parsed, Vec<String>> {
     let mut parsed = Parsed::default();
     let mut index = PatternIndex::default();
@@ -393,7 +401,7 @@ fn parse(
                 flaws.add(line, format!("{key}: expected at least one file"));
             }
             parse_each(key, given, &mut flaws, |named| {
-                parsed.add_network_file(purpose, file, named, broken_lists)
+                parsed.add_network_file(purpose, file, named, broken_lists, previous)
             });
         }
         parsed.rules.push(rule);
@@ -515,7 +523,7 @@ mod tests {
     use pico_core::routing::PublicUrl;
 
     fn parsed(text: &str) -> Result<Rules, String> {
-        let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail)
+        let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail, None)
             .map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.build_rules(&BTreeMap::new()))
     }
@@ -585,8 +593,9 @@ mod tests {
             assert!(why.starts_with(&format!("/e.yaml:{told}")), "{rule}: {why}");
             assert_eq!(why.lines().count(), 1, "{why}");
         }
-        let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false, BrokenLists::Fail)
-            .unwrap_err();
+        let why =
+            parse(Path::new("e"), "- endpoint: a\n  access: token", false, BrokenLists::Fail, None)
+                .unwrap_err();
         assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
     }
 
@@ -598,7 +607,8 @@ mod tests {
             ("endpoint: a, allow: ['group:a,b', 'group:cn=a,ou=b', a@a..com]", 2),
         ] {
             let parsed =
-                parse(Path::new("e"), &format!("- {{{rule}}}"), true, BrokenLists::Fail).unwrap();
+                parse(Path::new("e"), &format!("- {{{rule}}}"), true, BrokenLists::Fail, None)
+                    .unwrap();
             assert_eq!(parsed.warnings.len(), warnings, "{:?}", parsed.warnings);
         }
     }

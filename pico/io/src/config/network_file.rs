@@ -1,11 +1,11 @@
 //! Parses files of networks: denylists, allowlists and trusted proxies (`spec/access.md`).
 
 use crate::parse::text::{decode, invisible_char_name};
+use crate::sys::file_watch::read_complete;
 use crate::sys::reload::{Reloadable, read};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use pico_core::internal::rules::{NetworkSet, parse_network};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What a file does to the addresses that it lists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -17,19 +17,25 @@ pub(super) enum Purpose {
 /// Loads a file of networks. If the file is broken, also returns the error. Until the file loads, a
 /// denylist then has every address, and an allowlist has none.
 pub(super) fn open(file: PathBuf, purpose: Purpose) -> (Reloadable<NetworkSet>, Option<String>) {
-    let was_blank = AtomicBool::new(true);
-    let load = move |file: &Path| {
-        let text = read(file).and_then(|bytes| decode(&bytes));
-        // A file is briefly empty while a program rewrites it, so a second poll must confirm that.
-        let is_blank = text.as_ref().is_ok_and(String::is_empty);
-        let is_new = !was_blank.swap(is_blank, Ordering::Relaxed);
-        if is_blank && is_new { Err("is empty".into()) } else { parse(&text?, purpose) }
-    };
+    let load = move |file: &Path| parse(&decode(&read_complete(file)?)?, purpose);
     let fallback = match purpose {
         Purpose::Allow => Vec::new(),
         Purpose::Deny => vec![Ipv4Net::default().into(), Ipv6Net::default().into()],
     };
-    Reloadable::from_file_or(file, load, NetworkSet::new(fallback))
+    let (list, error) = Reloadable::from_file_or(file.clone(), load, NetworkSet::new(fallback));
+    // During an attack, fail2ban appends so often that the file never counts as complete.
+    if purpose == Purpose::Deny {
+        list.set_tightener(move |bans| add_bans(&bans, &decode(&read(&file).ok()?).ok()?));
+    }
+    (list, error)
+}
+
+/// Returns `bans` with the complete lines of `text`, unless those add nothing.
+fn add_bans(bans: &NetworkSet, text: &str) -> Option<NetworkSet> {
+    let (lines, _) = text.rsplit_once('\n')?;
+    let added = parse(lines, Purpose::Deny).ok()?;
+    let all = NetworkSet::new([bans.networks(), added.networks()].concat());
+    (all != *bans && all.networks().len() <= NETWORKS_MAX).then_some(all)
 }
 
 fn parse(text: &str, purpose: Purpose) -> Result<NetworkSet, String> {
@@ -114,6 +120,13 @@ mod tests {
         assert!(parse("10.0.0.0/8\n<html>").unwrap_err().starts_with("line 2: "));
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX)).is_ok());
         assert!(parse(&"::1\n".repeat(NETWORKS_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn incomplete_denylist_adds_its_complete_lines_and_lifts_no_ban() {
+        let bans = parse("192.0.2.7").unwrap();
+        assert_eq!(add_bans(&bans, "192.0.2.9\n64.0.0.0/2"), parse("192.0.2.7 192.0.2.9").ok());
+        assert_eq!(add_bans(&bans, "192.0.2.7\n"), None);
     }
 
     #[test]

@@ -4,11 +4,11 @@ use super::endpoints::CLOSED;
 use crate::log;
 use crate::parse::list::FileErrors;
 use crate::parse::text::decode;
+use crate::sys::file_watch::{FileWatch, read_complete};
 use crate::sys::reload::{is_pipe_or_device, read};
 use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
 use pico_core::internal::rules::clean_user;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem;
 use std::path::{Path, PathBuf};
 
@@ -16,16 +16,14 @@ use std::path::{Path, PathBuf};
 ///
 /// Unlike other files, an invalid users file does not keep its previous contents in effect, because
 /// a typo in one line would then keep a removed password valid.
-#[derive(Default)]
 pub(crate) struct UsersFile {
     path: PathBuf,
     users: Users,
-    /// The hash of the contents that were last applied, or `None` before the first poll.
-    applied_hash: Option<u64>,
-    /// Whether those contents had errors.
+    watch: FileWatch,
+    /// Whether a poll has read the file.
+    was_polled: bool,
+    /// Whether the file had errors when it was last read.
     invalid: bool,
-    /// Whether the last poll found errors or no users, which a second poll must confirm.
-    needs_second_poll: bool,
     /// Whether the file was a pipe at startup, which can be read only once.
     is_pipe: bool,
     /// The error to log if the file cannot be read, in place of a path that may be a secret.
@@ -49,14 +47,23 @@ struct Contents {
 
 /// Reads a users file at startup, when an error in any line makes the whole file unusable.
 pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
-    let Contents { users, errors, .. } = Contents::parse(file, read(file));
+    let Contents { users, errors, .. } = Contents::parse(file, read_complete(file));
     errors.map_or(Ok(users), Err)
 }
 
 impl UsersFile {
     /// Tracks a file from which `users` were read at startup.
     pub(crate) fn from_loaded(path: PathBuf, users: Users) -> Self {
-        Self { is_pipe: is_pipe_or_device(&path), path, users, ..Self::default() }
+        Self {
+            watch: FileWatch::new(vec![path.clone()]),
+            is_pipe: is_pipe_or_device(&path),
+            path,
+            users,
+            was_polled: false,
+            invalid: false,
+            redacted_error: None,
+            startup_error: None,
+        }
     }
 
     /// Records that the file has failed to load at startup, and so has no users.
@@ -71,15 +78,11 @@ impl UsersFile {
         self.startup_error.as_deref()
     }
 
-    /// Reads a file that a reloaded rule has introduced. Errors are logged.
+    /// Reads a file that a reloaded rule has introduced, once it is complete. Errors are logged.
     pub(crate) fn load_new(path: PathBuf, redacted_error: Option<String>) -> Self {
-        let mut file = Self {
-            path,
-            invalid: true,
-            needs_second_poll: true,
-            redacted_error,
-            ..Self::default()
-        };
+        let mut file = Self::from_loaded(path, Users::default());
+        file.is_pipe = false;
+        file.redacted_error = redacted_error;
         file.reload_if_changed();
         file
     }
@@ -88,9 +91,9 @@ impl UsersFile {
         &self.users
     }
 
-    /// Returns `true` if the file has errors, or may be only partly written.
+    /// Returns `true` if the file has errors.
     pub(crate) const fn is_unusable(&self) -> bool {
-        self.invalid || self.needs_second_poll
+        self.invalid
     }
 
     /// Reloads the file if it has changed. Returns the previous users if they were replaced.
@@ -98,30 +101,19 @@ impl UsersFile {
         if self.is_pipe {
             return None;
         }
-        let bytes = if is_pipe_or_device(&self.path) {
+        let bytes = self.watch.poll(|| {
             // Opening a pipe could block the reloading of all files.
-            Err("is not a regular file".into())
-        } else {
+            if is_pipe_or_device(&self.path) {
+                return Err("is not a regular file".into());
+            }
             read(&self.path)
-        };
-        let mut hash = DefaultHasher::new();
-        bytes.hash(&mut hash);
-        let hash = Some(hash.finish());
-        let confirmed = mem::take(&mut self.needs_second_poll);
-        if hash == self.applied_hash {
-            return None;
-        }
+        })?;
         let bad_name = self.redacted_error.clone().filter(|_| bytes.is_err());
         let Contents { users, errors, has_unknown_format: is_foreign, commented_line } =
             Contents::parse(&self.path, bytes);
         let errors = bad_name.or(errors);
         let changed = users != self.users;
-        // A file is briefly missing, empty or incomplete while a program rewrites it.
-        if (errors.is_some() || users.is_empty() && changed) && !confirmed {
-            self.needs_second_poll = true;
-            return None;
-        }
-        let is_first = mem::replace(&mut self.applied_hash, hash).is_none();
+        let is_first = !mem::replace(&mut self.was_polled, true);
         let was_invalid = mem::replace(&mut self.invalid, errors.is_some());
         self.startup_error.take_if(|_| errors.is_none());
         if let Some(line) = commented_line {
@@ -133,7 +125,7 @@ impl UsersFile {
                 return None;
             }
             // The file was overwritten by mistake, which is not an attempt to remove a user.
-            Some(why) if is_foreign && !was_invalid => {
+            Some(why) if is_foreign && !was_invalid && !self.users.is_empty() => {
                 log::users_unusable(&why);
                 return None;
             }
@@ -214,6 +206,7 @@ fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::file_watch::assume_complete;
     use pico_core::auth::EndpointPattern;
     use pico_core::internal::passwords::{Lookup, look_up};
     use std::fs;
@@ -281,6 +274,7 @@ mod tests {
     fn removed_user_is_rejected_even_if_the_file_has_errors() {
         let path = std::env::temp_dir().join(format!("pico-users-{}", std::process::id()));
         let mut file = UsersFile::from_loaded(path.clone(), Users::default());
+        let reload = |file: &mut UsersFile| assume_complete(|| file.reload_if_changed()).is_some();
         for (text, bob, unusable) in [
             (Some(""), false, false),
             (Some("# ann:a\n"), false, false),
@@ -290,15 +284,15 @@ mod tests {
             (None, false, true),
         ] {
             fs::write(&path, "ann:a\nbob:b\n").unwrap();
-            assert!(file.reload_if_changed().is_some() && !file.is_unusable());
+            assert!(reload(&mut file) && !file.is_unusable());
             text.map_or_else(|| fs::remove_file(&path), |text| fs::write(&path, text)).unwrap();
             assert!(file.reload_if_changed().is_none(), "the file may be partly written");
-            assert!(file.reload_if_changed().is_some() && !admits(file.users(), "ann:a"));
+            assert!(reload(&mut file) && !admits(file.users(), "ann:a"));
             assert_eq!((admits(file.users(), "bob:b"), file.is_unusable()), (bob, unusable));
         }
         for text in ["ann:a\ntypo\n", "a typo\n"] {
             fs::write(&path, text).unwrap();
-            assert!(file.reload_if_changed().or_else(|| file.reload_if_changed()).is_some());
+            assert!(reload(&mut file));
         }
         assert!(file.users().is_empty());
         fs::remove_file(&path).unwrap();

@@ -9,6 +9,7 @@ use crate::embed::load_balancer::{Backend, BackendDirectory, Balancer};
 use crate::log;
 use crate::parse::text;
 use crate::run::server::{Plan, watch_fatal_events};
+use crate::sys::file_watch::wait_for_writers;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
@@ -69,7 +70,8 @@ impl Node {
         settings: &[(String, String)],
         is_in_local_cluster: bool,
     ) -> Result<Self, Error> {
-        let loaded = Server::load(SERVER_KEYS.sources_with_overrides(file, settings)?, false);
+        let sources = SERVER_KEYS.sources_with_overrides(file, settings)?;
+        let loaded = wait_for_writers(|| Server::load(sources, false));
         // The next node must see the file as it is then.
         file.inspect(|file| text::forget_cached(Path::new(file)));
         let (mut server, _) = loaded?;

@@ -1,7 +1,8 @@
 //! Reads text files in the encodings that editors commonly produce.
 
 use crate::sys::draft;
-use crate::sys::reload::{self, FILE_MAX, is_pipe_or_device, read_all};
+use crate::sys::file_watch::read_complete;
+use crate::sys::reload::{FILE_MAX, is_pipe_or_device, read_all};
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,9 +21,9 @@ pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
     decode(&bytes.map_err(|error| error.to_string())?)
 }
 
-/// Reads a text file that is polled for changes. The error names the file.
-pub(crate) fn read_reloadable(file: &Path) -> Result<String, String> {
-    let text = reload::read(file).and_then(|bytes| decode(&bytes));
+/// Reads a file of rules, unless it is [being written](read_complete). The error names the file.
+pub(crate) fn read_rules(file: &Path) -> Result<String, String> {
+    let text = read_complete(file).and_then(|bytes| decode(&bytes));
     text.map_err(|why| format!("{}: {why}", file.display()))
 }
 

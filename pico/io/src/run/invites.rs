@@ -4,12 +4,11 @@ use crate::config::Server;
 use crate::config::private_ca::read_certificates;
 use crate::parse::address::{format_host_port, parse_authority};
 use crate::parse::invite::{self, PROXY_URL_TAG, PUBLIC_URL_TAG, ROOT_CA_TAG, TOKEN_TAG, URL_TAG};
-use crate::sys::thread::lock;
+use crate::sys::reload::Reloadable;
 use pico_core::host::Port;
 use pico_core::internal::management::InviteWriter;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 /// The contents of a node's invites, apart from the token.
 #[derive(Debug)]
@@ -18,10 +17,7 @@ pub(super) struct Invites {
     proxy: Listener,
     /// The upstream port, unless agents connect to the proxy port.
     upstream: Option<Listener>,
-    ca_file: Option<PathBuf>,
-    /// The value of `acme.root-cas`.
-    acme_ca_file: Option<PathBuf>,
-    root_cas: Mutex<Vec<Vec<u8>>>,
+    root_cas: Reloadable<Vec<Vec<u8>>>,
 }
 
 #[derive(Debug)]
@@ -36,28 +32,32 @@ impl Invites {
     pub(super) fn new(server: &Server, mut proxy: SocketAddr, upstream: SocketAddr) -> Self {
         let example = server.node.public_url.as_ref().and_then(|url| url.of(&"x".parse().ok()?));
         proxy.set_port(server.node.https_port.unwrap_or(proxy.port()));
-        let invites = Self {
+        let acme_ca_file = server.acme.as_ref().and_then(|acme| acme.root_cas.clone());
+        Self {
             public_url: example.map(|url| url.replacen("://x", "://*", 1)),
             proxy: Listener::new(server, Port::Proxy, proxy),
             upstream: (!server.node.agents_on_proxy_port)
                 .then(|| Listener::new(server, Port::Upstream, upstream)),
-            ca_file: server.ca_file.clone(),
-            acme_ca_file: server.acme.as_ref().and_then(|acme| acme.root_cas.clone()),
-            root_cas: Mutex::default(),
-        };
-        invites.reload_root_cas();
-        invites
+            root_cas: open_root_cas(server.ca_file.clone(), acme_ca_file),
+        }
     }
 
-    /// Reads the private CA. A private ACME CA usually has one root for its own HTTPS and for what
-    /// it issues, so that root is the default.
+    /// Reloads the private CA if its file has changed.
     pub(super) fn reload_root_cas(&self) {
+        self.root_cas.reload_if_changed();
+    }
+}
+
+/// Reads the private CA. A private ACME CA usually has one root for its own HTTPS and for what it
+/// issues, so the file of `acme.root-cas` is the default.
+fn open_root_cas(own: Option<PathBuf>, acme: Option<PathBuf>) -> Reloadable<Vec<Vec<u8>>> {
+    let files = own.iter().chain(&acme).cloned().collect();
+    Reloadable::infallible(files, move || {
         let read =
             |file: Option<&Path>| read_certificates(file.filter(|path| path.is_file())?).ok();
-        let default = || read(self.acme_ca_file.as_deref()).filter(|all| all.len() == 1);
-        let root_cas = read(self.ca_file.as_deref()).or_else(default);
-        *lock(&self.root_cas) = root_cas.unwrap_or_default();
-    }
+        let default = || read(acme.as_deref()).filter(|all| all.len() == 1);
+        read(own.as_deref()).or_else(default).unwrap_or_default()
+    })
 }
 
 impl InviteWriter for Invites {
@@ -74,7 +74,7 @@ impl InviteWriter for Invites {
             (PROXY_URL_TAG, upstream.as_ref().map(|_| proxy.as_str())),
             (PUBLIC_URL_TAG, public_url),
         ];
-        let root_cas = lock(&self.root_cas);
+        let root_cas = self.root_cas.get();
         let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?.as_bytes())));
         let all = texts.clone().chain(root_cas.iter().map(|der| (ROOT_CA_TAG, &der[..])));
         // A bundle that is too large for an invite is not a private CA.

@@ -31,18 +31,20 @@ impl ConfigMonitor {
 
     /// Compares the file with the settings if it has changed, and logs the result.
     pub(super) fn poll(&mut self) {
-        self.file.poll(|| {
-            let new = (self.load)().map_err(|Refusal(why)| why)?.value_hashes;
-            let changed =
-                new.iter().filter(|(key, hash)| self.startup_hashes.get(*key) != Some(hash));
-            self.changed_keys = changed.map(|(key, _)| *key).collect();
-            if self.changed_keys.is_empty() {
-                log::config_unchanged();
-            } else {
-                log::restart_required("server", &self.changed_keys.join(", "));
-            }
-            Ok(())
-        });
+        let Some(loaded) = self.file.poll(&self.load) else { return };
+        let outcome = loaded.map(|server| self.compare(&server));
+        self.file.report(outcome.map_err(|Refusal(why)| why));
+    }
+
+    fn compare(&mut self, server: &Server) {
+        let hashes = server.value_hashes.iter();
+        let changed = hashes.filter(|(key, hash)| self.startup_hashes.get(*key) != Some(hash));
+        self.changed_keys = changed.map(|(key, _)| *key).collect();
+        if self.changed_keys.is_empty() {
+            log::config_unchanged();
+        } else {
+            log::restart_required("server", &self.changed_keys.join(", "));
+        }
     }
 
     /// Returns the keys whose values differed when the file was last valid.

@@ -10,8 +10,9 @@ use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::login::Service;
 use crate::sys::clock::Clock;
+use crate::sys::file_watch::POLL_INTERVAL;
 use crate::sys::platform::ignores_hangup;
-use crate::sys::reload::{POLL_INTERVAL, Reloadable};
+use crate::sys::reload::Reloadable;
 use crate::transport::stream::TransportFactory;
 use crate::transport::tls::{CertificateSummary, Expiry, RenewalUrgency, TlsPort};
 use pico_core::endpoints::Rules;
@@ -66,7 +67,6 @@ pub(super) fn watch(
         return config.map(|config| watch_only_config(config, mailboxes)).transpose();
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
-    let mut invalid_count = 0;
     let mut report_status = status_reporter();
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass =
@@ -138,12 +138,8 @@ pub(super) fn watch(
         invalid.extend(auth::reload_if_changed(&auth_ports, &mailboxes));
         config.iter_mut().for_each(ConfigMonitor::poll);
         let unloaded = endpoints.as_ref().map_or(0, |file| file.unloaded_files().len());
-        let has_new_invalid_file = replace(&mut invalid_count, invalid.len()) < invalid.len();
         report_status(&mailboxes, invalid, unloaded, config.as_ref());
-        // An invalid file is logged only after two polls have seen the same contents, so poll again
-        // soon after finding a new one.
-        let is_settling = config.as_ref().is_some_and(|config| config.file().is_settling());
-        if has_new_invalid_file || is_settling { RECHECK_DELAY } else { POLL_INTERVAL }
+        POLL_INTERVAL
     };
     Watcher::spawn(Duration::ZERO, poll).map(Some)
 }
@@ -170,9 +166,6 @@ fn watch_only_config(
     Watcher::spawn_with_reload_flag(Duration::ZERO, move |is_requested| {
         config.poll();
         report_status(&mailboxes, Vec::new(), 0, Some(&config));
-        if config.file().is_settling() {
-            return RECHECK_DELAY;
-        }
         if is_requested && exits_on_request && !config.file().is_invalid() {
             mailboxes.send(Address::Node, Message::drain());
         }
@@ -304,6 +297,4 @@ impl ExpiryMonitor {
 }
 
 const PROXIES_KEY: &str = "proxy.trusted-proxies-file";
-/// Delay before a newly invalid file is checked a second time.
-const RECHECK_DELAY: Duration = Duration::from_secs(1);
 const DAY: u64 = 24 * 60 * 60;

@@ -4,6 +4,7 @@ use super::watch::Watcher;
 use crate::config::Agent;
 use crate::config::users::UsersFile;
 use crate::driver::mail::Mailboxes;
+use crate::sys::file_watch::POLL_INTERVAL;
 use pico_core::agent::Message;
 use pico_core::endpoints::Users;
 use std::collections::BTreeMap;
@@ -62,6 +63,3 @@ impl UsersFiles {
         self.0.get(path).map(|file| file.users().clone()).unwrap_or_default()
     }
 }
-
-/// The polling interval of the users files.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);

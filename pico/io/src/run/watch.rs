@@ -1,6 +1,7 @@
 //! The thread that polls a node's or an agent's files for changes.
 
 use crate::log;
+use crate::sys::file_watch::assume_complete;
 use crate::sys::thread::spawn;
 use std::io;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -39,11 +40,7 @@ impl Watcher {
                     Ok(Trigger::Wake) | Err(RecvTimeoutError::Timeout) => false,
                     Err(RecvTimeoutError::Disconnected) => return,
                 };
-                // An invalid file is reported only after two polls have seen the same contents.
-                if is_requested {
-                    poll(true);
-                }
-                delay = poll(is_requested);
+                delay = if is_requested { assume_complete(|| poll(true)) } else { poll(false) };
                 log::flush();
             }
         })?;

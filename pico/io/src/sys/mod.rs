@@ -4,6 +4,7 @@ pub mod clock;
 mod congestion;
 pub mod console;
 pub(crate) mod draft;
+pub mod file_watch;
 pub(crate) mod half_open;
 #[cfg(unix)]
 pub(crate) mod hangup;

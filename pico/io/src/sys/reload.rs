@@ -1,36 +1,32 @@
 //! Values that are loaded from files and reloaded when the files change.
-//!
-//! Changes are detected by polling. File system watches would miss Kubernetes volume updates, which
-//! swap a symlink in a parent directory.
 
+use crate::sys::file_watch::FileWatch;
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, RwLock};
-use std::time::Duration;
 
 /// A value loaded from one or more files, which is reloaded when they change.
 pub(crate) struct Reloadable<T> {
-    files: Vec<PathBuf>,
-    loader: Loader<T>,
     value: RwLock<T>,
-    state: Mutex<State>,
+    state: Mutex<State<T>>,
 }
 
 /// Loads the value from the files, or returns all errors found in them.
 type Loader<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
 
-/// Content hashes of the files, used to detect changes.
-struct State {
-    /// The hash of the contents from which the current value was loaded, or `None` if the files
-    /// have never loaded.
-    loaded_hash: Option<u64>,
-    /// The hash of contents that failed to load, and whether that failure has been reported.
-    failed_hash: Option<(u64, bool)>,
+/// Returns the current value with the restrictions that an incomplete file adds, if it adds any.
+type Tightener<T> = Box<dyn Fn(T) -> Option<T> + Send + Sync>;
+
+struct State<T> {
+    loader: Loader<T>,
+    tightener: Option<Tightener<T>>,
+    watch: FileWatch,
+    /// Whether the value has ever been loaded from the files.
+    has_loaded: bool,
 }
 
 /// A change detected while polling the files.
@@ -48,9 +44,18 @@ impl<T: Clone + 'static> Reloadable<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        let state = State { loaded_hash: Some(hash_contents(&files)), failed_hash: None };
+        let watch = FileWatch::before_first_load(files);
         let value = RwLock::new(make()?);
-        Ok(Self { files, loader: Box::new(make), value, state: Mutex::new(state) })
+        let state = State { loader: Box::new(make), tightener: None, watch, has_loaded: true };
+        Ok(Self { value, state: Mutex::new(state) })
+    }
+
+    /// Like [`Self::open`], for a value that any state of the files has.
+    pub(crate) fn infallible(
+        files: Vec<PathBuf>,
+        make: impl Fn() -> T + Send + Sync + 'static,
+    ) -> Self {
+        Self::open(files, move || Ok(make())).expect("the loader returns no error")
     }
 
     /// Loads a value from one file. Errors start with the file's path.
@@ -70,31 +75,38 @@ impl<T: Clone + 'static> Reloadable<T> {
         load: impl Fn(&Path) -> Result<T, String> + Send + Sync + 'static,
         fallback: T,
     ) -> (Self, Option<String>) {
-        let files = vec![file.clone()];
-        let hash = hash_contents(&files);
+        let mut watch = FileWatch::before_first_load(vec![file.clone()]);
         let make = move || load(&file).map_err(|why| vec![format!("{}: {why}", file.display())]);
         let (value, error) = match make() {
             Ok(value) => (value, None),
             Err(errors) => (fallback, Some(errors.concat())),
         };
-        let state = State {
-            loaded_hash: error.is_none().then_some(hash),
-            failed_hash: error.is_some().then_some((hash, true)),
-        };
-        let loader = Box::new(make);
-        (Self { files, loader, value: RwLock::new(value), state: Mutex::new(state) }, error)
+        watch.record(error.as_deref());
+        let state =
+            State { loader: Box::new(make), tightener: None, watch, has_loaded: error.is_none() };
+        (Self { value: RwLock::new(value), state: Mutex::new(state) }, error)
+    }
+
+    /// Lets files that never stop changing add restrictions, which `tighten` must not remove.
+    pub(crate) fn set_tightener(&self, tighten: impl Fn(T) -> Option<T> + Send + Sync + 'static) {
+        lock(&self.state).tightener = Some(Box::new(tighten));
     }
 
     /// Returns whether the files have ever loaded.
     pub(crate) fn has_loaded(&self) -> bool {
-        lock(&self.state).loaded_hash.is_some()
+        lock(&self.state).has_loaded
     }
 
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
-        let state = State { loaded_hash: Some(hash_contents(&[])), failed_hash: None };
-        let loader = Box::new(|| Err(Vec::new()));
-        Self { files: Vec::new(), loader, value: RwLock::new(value), state: Mutex::new(state) }
+        let watch = FileWatch::before_first_load(Vec::new());
+        let state = State {
+            loader: Box::new(|| Err(Vec::new())),
+            tightener: None,
+            watch,
+            has_loaded: true,
+        };
+        Self { value: RwLock::new(value), state: Mutex::new(state) }
     }
 
     /// Returns the most recent valid value.
@@ -109,32 +121,22 @@ impl<T: Clone + 'static> Reloadable<T> {
 
     /// Reloads the value if the files have changed. Each change is reported only once.
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
-        let mut state = lock(&self.state);
-        let hash = hash_contents(&self.files);
-        if Some(hash) == state.loaded_hash {
-            // The files again have the contents that the current value was loaded from. If a load
-            // failure was reported in between, report that it is resolved.
-            return state
-                .failed_hash
-                .take()
-                .is_some_and(|(_, reported)| reported)
-                .then_some(Change::Applied);
-        }
-        match (self.loader)() {
+        let state = &mut *lock(&self.state);
+        let Some(result) = state.watch.poll(&state.loader) else {
+            let tighten = state.tightener.as_ref().filter(|_| state.watch.take_overdue())?;
+            self.set(tighten(self.get())?);
+            return Some(Change::Applied);
+        };
+        match result {
             Ok(value) => {
                 self.set(value);
-                *state = State { loaded_hash: Some(hash), failed_hash: None };
+                state.watch.record(None);
+                state.has_loaded = true;
                 Some(Change::Applied)
             }
-            // Related files are usually updated one after another, so report a failure only when a
-            // second poll finds the same contents.
             Err(errors) => {
-                let reported = state
-                    .failed_hash
-                    .filter(|(seen, _)| *seen == hash)
-                    .map(|(_, reported)| reported);
-                state.failed_hash = Some((hash, reported.is_some()));
-                (reported == Some(false)).then(|| Change::Invalid(errors.join("; ")))
+                let why = errors.join("; ");
+                state.watch.record(Some(&why)).then_some(Change::Invalid(why))
             }
         }
     }
@@ -150,9 +152,9 @@ impl<T: Clone + 'static> Reloadable<T> {
         self.is_unusable()
     }
 
-    /// Returns whether the files failed to load at the last poll.
+    /// Returns whether the files failed to load at the last attempt.
     pub(crate) fn is_unusable(&self) -> bool {
-        lock(&self.state).failed_hash.is_some()
+        lock(&self.state).watch.has_failed()
     }
 }
 
@@ -206,32 +208,13 @@ pub fn read_all(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     Err(io::Error::new(io::ErrorKind::FileTooLarge, why))
 }
 
-fn hash_contents(files: &[PathBuf]) -> u64 {
-    let mut hash = DefaultHasher::new();
-    for file in files {
-        let Ok(entries) = file.read_dir() else {
-            read(file).hash(&mut hash);
-            continue;
-        };
-        // A directory of CAs can have hundreds of files, so compare only their metadata.
-        let stamp = |path: PathBuf| {
-            let stamp = path.metadata().ok().map(|file| (file.len(), file.modified().ok()));
-            (path, stamp)
-        };
-        let stamps: BTreeMap<_, _> = entries.flatten().map(|entry| stamp(entry.path())).collect();
-        stamps.hash(&mut hash);
-    }
-    hash.finish()
-}
-
-/// The interval at which files are polled for changes.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum size of a file in bytes.
 pub(crate) const FILE_MAX: u64 = 64 << 20;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::file_watch::assume_complete;
     use std::fs;
 
     #[test]
@@ -249,32 +232,17 @@ mod tests {
         assert_eq!(Reloadable::open(vec![file.clone()], number.clone()).err().unwrap().len(), 1);
         write("1");
         let reloaded = Reloadable::open(vec![file.clone()], number).unwrap();
-        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, 1));
+        let reload = || (assume_complete(|| reloaded.reload_if_changed()), reloaded.get());
+        assert_eq!(reload(), (None, 1));
         write("2");
-        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (Some(Change::Applied), 2));
+        assert_eq!(reload(), (Some(Change::Applied), 2));
         write("half");
         let why = Change::Invalid("half is not a number".into());
-        assert_eq!(
-            [
-                reloaded.reload_if_changed(),
-                reloaded.reload_if_changed(),
-                reloaded.reload_if_changed()
-            ],
-            [None, Some(why), None]
-        );
-        assert_eq!((reloaded.get(), reloaded.is_unusable()), (2, true));
+        assert_eq!([reload(), reload()], [(Some(why), 2), (None, 2)]);
+        assert!(reloaded.is_unusable());
         write("2");
-        assert_eq!(
-            [reloaded.reload_if_changed(), reloaded.reload_if_changed()],
-            [Some(Change::Applied), None]
-        );
-        write("3");
-        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (Some(Change::Applied), 3));
+        assert_eq!([reload(), reload()], [(Some(Change::Applied), 2), (None, 2)]);
         assert!(!reloaded.is_unusable());
-        fs::remove_file(&file).unwrap();
-        assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, 3));
-        write("3");
-        assert_eq!(reloaded.reload_if_changed(), None, "a briefly missing file is not reported");
         fs::remove_file(&file).unwrap();
     }
 
@@ -310,7 +278,7 @@ mod tests {
         let reloaded = Reloadable::open(vec![dir.clone()], || Ok(())).unwrap();
         assert_eq!(reloaded.reload_if_changed(), None);
         fs::write(dir.join("ca.pem"), "new").unwrap();
-        assert_eq!(reloaded.reload_if_changed(), Some(Change::Applied));
+        assert_eq!(assume_complete(|| reloaded.reload_if_changed()), Some(Change::Applied));
         fs::remove_dir_all(&dir).unwrap();
     }
 

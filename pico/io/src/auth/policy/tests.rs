@@ -1,6 +1,7 @@
 use super::*;
 use crate::auth::rules::{self, EndpointsRequirement};
 use crate::auth::{AuthPort, Files, sign};
+use crate::sys::file_watch::assume_complete;
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::Revocation;
 use pico_core::gossip::Key;
@@ -176,10 +177,10 @@ fn removing_the_last_key_or_rule_from_a_file_takes_effect() {
         ("jwks", r#"{"keys": [{"kty": "unknown"}]}"#),
     ] {
         fs::write(dir.join(name), emptied).unwrap();
-        assert!(port.reload() | port.reload(), "{name}");
+        assert!(assume_complete(|| port.reload()), "{name}");
         assert!(!accepts(name), "{name}");
         restore();
-        assert!(port.reload() && accepts(name), "{name}");
+        assert!(assume_complete(|| port.reload()) && accepts(name), "{name}");
     }
     fs::remove_dir_all(&dir).unwrap();
 }

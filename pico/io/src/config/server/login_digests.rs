@@ -6,7 +6,7 @@ use crate::config::key::Key;
 use crate::config::layers::Layers;
 use crate::config::value::{flag, parse_long_duration, split_list};
 use crate::login::{Protocol, Provider};
-use crate::sys::reload::read;
+use crate::sys::reload::{Reloadable, read};
 use pico_core::internal::digests::digest;
 use pico_core::internal::rules::clean;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ pub(crate) struct LoginDigests(BTreeMap<&'static str, Source>);
 enum Source {
     Unset,
     Digest(String),
-    File(PathBuf),
+    File(Arc<Reloadable<Option<String>>>),
     /// The secrets in use, which an invalid file does not replace.
     Secrets(Arc<Provider>),
 }
@@ -69,7 +69,7 @@ impl Source {
                 let words = split_list(text).flat_map(str::split_whitespace);
                 json!(words.map(clean).collect::<BTreeSet<_>>())
             }
-            "FILE" => return Self::File(text.into()),
+            "FILE" => return Self::from_file(text.into()),
             "true|false" => json!(flag(text).ok()),
             "DURATION" => {
                 json!(parse_long_duration(text).ok().map(|duration| duration.as_secs_f64()))
@@ -83,14 +83,21 @@ impl Source {
         Self::Digest(digest(canonical))
     }
 
+    fn from_file(path: PathBuf) -> Self {
+        Self::File(Arc::new(Reloadable::infallible(vec![path.clone()], move || {
+            let bytes = read(&path).ok()?;
+            let text = String::from_utf8_lossy(&bytes);
+            Some(digest(&json!(text.split_whitespace().collect::<BTreeSet<_>>())))
+        })))
+    }
+
     fn digest(&self) -> Option<String> {
         match self {
             Self::Unset => None,
             Self::Digest(known) => Some(known.clone()),
-            Self::File(path) => {
-                let bytes = read(path).ok()?;
-                let text = String::from_utf8_lossy(&bytes);
-                Some(digest(&json!(text.split_whitespace().collect::<BTreeSet<_>>())))
+            Self::File(file) => {
+                file.reload_if_changed();
+                file.get()
             }
             Self::Secrets(provider) => Some(provider.secret_file.get().digest),
         }

@@ -8,10 +8,11 @@ use super::folders::Folders;
 use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
-use super::watched_file::{self, WatchedFile};
+use super::watched_file::WatchedFile;
 use crate::config::{AGENT_KEYS, Agent, PrivateLinks, Refusal, SavedLogin, Setting, Warning};
 use crate::driver::mail::Mailboxes;
 use crate::log;
+use crate::sys::file_watch::POLL_INTERVAL;
 use crate::transport::stream::TransportFactory;
 use pico_core::agent::{BearerToken, ListenerOptions, Message};
 use pico_core::endpoints::{Authentication, Users};
@@ -100,20 +101,21 @@ pub(super) fn watch(
         reloader.users.poll(&reloader.mailboxes);
         reloader.exposed_ports.remove_expired();
         let is_due = is_requested || reloader.reload.is_automatic;
-        let was_rejected = file.is_rejected();
-        let delay =
-            if is_due { file.poll(|| reloader.reload()) } else { watched_file::POLL_INTERVAL };
-        if file.is_rejected() != was_rejected {
-            reloader.mailboxes.send_to_workers(Message::ConfigRejected(!was_rejected));
+        if is_due && let Some(loaded) = file.poll(&reloader.reload.load) {
+            let was_invalid = file.is_invalid();
+            file.report(reloader.apply(loaded));
+            if file.is_invalid() != was_invalid {
+                reloader.mailboxes.send_to_workers(Message::ConfigRejected(!was_invalid));
+            }
         }
-        delay
+        POLL_INTERVAL
     })
 }
 
 impl Reloader {
-    /// Loads the configuration and applies it. Applies nothing if it is invalid.
-    fn reload(&mut self) -> Result<(), String> {
-        let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
+    /// Applies a configuration. Applies nothing if it is invalid.
+    fn apply(&mut self, loaded: LoadResult) -> Result<(), String> {
+        let (mut agent, settings) = loaded.map_err(|Refusal(why)| why)?;
         agent.keep_links(&self.links);
         let mut fixed = keys_requiring_restart(&self.reload.settings, &settings);
         self.folders.reload(&mut agent, &self.mailboxes).map_err(|why| why.to_string())?;

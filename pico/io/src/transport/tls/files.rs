@@ -6,6 +6,7 @@ use super::pair::{self, CertifiedPair};
 use super::pem::Pem;
 use super::sni_resolver::SniResolver;
 use super::{ManagedCertificates, provider};
+use crate::sys::file_watch::read_complete;
 use crate::sys::reload::{Reloadable, read};
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::NoServerSessionStorage;
@@ -118,7 +119,7 @@ impl Files {
         let mut wrong = Vec::new();
         let mut pems = Vec::new();
         for (key, file) in self.all() {
-            let bytes = read(file);
+            let bytes = if key == CRL { read_complete(file) } else { read(file) };
             let parse = if key == CRL { Pem::parse_crls } else { Pem::parse };
             let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| parse(bytes));
             match pem {
