@@ -5,6 +5,7 @@ pub use crate::access::auth::principal::{Principal, Role, TokenError};
 pub use crate::basics::backoff::Backoff;
 pub use crate::interface::resource_limit::ResourceLimit;
 pub use crate::node::api::problems::FileStatus;
+pub use crate::protocols::protection::PUBLIC_PORT_HEADER;
 
 /// The ACME client.
 pub mod acme {

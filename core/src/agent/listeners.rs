@@ -147,8 +147,13 @@ impl Listeners {
             return false;
         };
         let new = Listener::new(backend, options.clone());
-        // A node learns a declaration from the handshake, but needs it only for HTTP.
-        let keeps_declaration = new.tcp.is_some() || old.declaration == new.declaration;
+        // A node learns a declaration from the handshake. For TCP and UDP, only the request for a
+        // public port affects its routes.
+        let keeps_declaration = if new.tcp.is_some() {
+            old.is_declared == new.is_declared
+        } else {
+            old.declaration == new.declaration
+        };
         let is_compatible = old.can_update_to(&new) && keeps_declaration;
         if is_compatible {
             let public_url = old.public_url.take();

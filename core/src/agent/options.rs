@@ -177,6 +177,9 @@ pub struct ListenerOptions {
     /// Declares that anyone may use the endpoint, which a server otherwise keeps closed. This
     /// lifts no rule and no token, and has no effect if `rule` requires credentials.
     pub public: bool,
+    /// Declares that a TCP or UDP listener serves the public ports that agents have requested for
+    /// its endpoint. This requests no port. Any other port needs no declaration.
+    pub public_port: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
@@ -255,6 +258,7 @@ impl ListenerOptions {
             protocol: None,
             rule: None,
             public: false,
+            public_port: false,
             health_check: None,
             tcp: None,
             forwarded_host: ForwardedHost::Public,
@@ -287,17 +291,26 @@ impl ListenerOptions {
     /// Returns whom the listener means to serve, unless it requires credentials.
     pub(super) fn declaration(&self) -> Option<Declaration> {
         if self.requires_credentials() {
-            None
-        } else if self.rule.as_ref().is_some_and(Rule::has_allowlist) {
+            return None;
+        }
+        let has_allowlist = self.rule.as_ref().is_some_and(Rule::has_allowlist);
+        let has_port = self.tcp.is_some() && self.public_port;
+        if has_allowlist && has_port {
+            Some(Declaration::PortWithNetworks)
+        } else if has_allowlist {
             Some(Declaration::Networks)
+        } else if has_port || self.public && self.tcp.is_none() {
+            Some(Declaration::Public)
         } else {
-            (self.public && self.tcp.is_none()).then_some(Declaration::Public)
+            None
         }
     }
 
     /// Returns whether the listener serves the calls that no node has checked.
     pub(super) fn is_declared(&self) -> bool {
-        self.requires_credentials() || self.declaration().is_some()
+        let is_http = self.tcp.is_none();
+        self.requires_credentials()
+            || self.declaration().is_some_and(|declaration| declaration.admits_unchecked(is_http))
     }
 
     fn requires_credentials(&self) -> bool {

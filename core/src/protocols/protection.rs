@@ -67,25 +67,36 @@ impl Protection {
 pub enum Declaration {
     /// The agent has an allowlist.
     Networks,
-    /// The agent's owner has declared the endpoint public.
+    /// A TCP or UDP agent has an allowlist, and asks for a public port.
+    PortWithNetworks,
+    /// The agent's owner has declared the endpoint public. For TCP and UDP, that is the request for
+    /// a public port.
     Public,
 }
 
 impl Declaration {
-    pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
-        let value = fields.get(DECLARATION_HEADER)?;
-        [Self::Networks, Self::Public].into_iter().find(|one| one.name().as_bytes() == value)
-    }
-
-    pub(crate) fn write_header(self, fields: &mut Fields) {
-        fields.push(DECLARATION_HEADER.as_bytes(), self.name().as_bytes());
-    }
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Networks => "networks",
-            Self::Public => "public",
+    pub(crate) fn from_headers(fields: &Fields, is_http: bool) -> Option<Self> {
+        let has_port = !is_http && fields.get(PUBLIC_PORT_HEADER).is_some();
+        match fields.get(DECLARATION_HEADER)? {
+            b"networks" if has_port => Some(Self::PortWithNetworks),
+            b"networks" => Some(Self::Networks),
+            b"public" if is_http || has_port => Some(Self::Public),
+            _ => None,
         }
+    }
+
+    pub(crate) fn write_headers(self, fields: &mut Fields, is_http: bool) {
+        let name = if self == Self::Public { "public" } else { "networks" };
+        fields.push(DECLARATION_HEADER.as_bytes(), name.as_bytes());
+        if !is_http && self.admits_unchecked(is_http) {
+            fields.push(PUBLIC_PORT_HEADER.as_bytes(), b"1");
+        }
+    }
+
+    /// Returns whether the agent serves unchecked calls. For TCP and UDP, those are the clients of a
+    /// port that an agent has requested, and an allowlist alone is no request for a port.
+    pub(crate) fn admits_unchecked(self, is_http: bool) -> bool {
+        is_http || self != Self::Networks
     }
 }
 
@@ -143,7 +154,7 @@ pub enum Restriction {
     Denylist,
     /// The credentials that another restriction requires are not needed for some paths.
     PublicPaths,
-    /// The endpoint is neither public nor protected.
+    /// The endpoint is neither public nor protected, or only its other agents ask for its port.
     Undeclared,
     /// The same on a trial server, which admits the clients on its own machine.
     Local,
@@ -266,6 +277,9 @@ impl AccessReport {
 
 /// The handshake header with which an agent requests ACCESS frames, and a node confirms them.
 pub(crate) const ACCESS_REPORTS_HEADER: &str = "x-pico-access";
+/// The header with which an agent that has `--public-port` marks its handshakes and its request for
+/// the port.
+pub const PUBLIC_PORT_HEADER: &str = "x-pico-public-port";
 /// The code with which an agent gives up a listener that needs login on a server without it.
 pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
 /// The code that an agent reports if the server accepts only the agents on its own machine.

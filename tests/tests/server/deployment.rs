@@ -9,14 +9,14 @@ use bytes::BytesMut;
 use pico_core::UnixTime;
 use pico_core::agent::{BearerToken, ListenerId, ListenerOptions, Message as ToAgent, TcpOptions};
 use pico_core::endpoints::{Authentication, EndpointPattern, Rule, Rules, Users};
-use pico_core::host::{Address, Input, Port};
+use pico_core::host::{Address, ConnectionInfo, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::{ListenerAccess, LogEvent};
-use pico_core::node::{Message, NodeConfig, StoredState};
+use pico_core::node::{Message, NodeConfig, PortRange, StoredState};
 use pico_core::routing::PublicUrl;
 use pico_io::config::in_memory;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub(crate) const ANN: &str = "authorization: Basic YW5uOnNlY3JldA==\r\n";
 pub(crate) const BOB: &str = "authorization: Basic Ym9iOnNlY3JldA==\r\n";
 pub(crate) const STRANGER: &str = "203.0.113.5:5";
 pub(crate) const OFFICE: &str = "192.0.2.7:5";
+/// The only number in `proxy.ports`.
+pub(crate) const PUBLIC_PORT: u16 = 100;
 
 /// Clients and operators use the first node, and agents the last one.
 pub(crate) struct Deployment {
@@ -41,13 +43,16 @@ pub(crate) struct Process {
     rig: agent_kit::Rig,
     tunnels: Vec<(ConnId, At)>,
     services: Vec<ConnId>,
+    /// The number of connections that the service has accepted.
+    accepted: usize,
     /// The requests that the service has received.
     pub(crate) requests: Vec<String>,
     /// The latest report of who can reach the listener.
     pub(crate) access: ListenerAccess,
 }
 
-/// Returns a listener with some of the flags `public`, `password` (for bob), `office` and `tcp`.
+/// Returns a listener with some of the flags `public`, `password` (for bob), `office`, `tcp`, `udp`
+/// and `port`.
 pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
     let mut listener = agent_kit::settings(&[endpoint]).listeners.remove(0);
     let mut rule = Rule::new(EndpointPattern::parse(endpoint).unwrap(), Authentication::Public);
@@ -55,6 +60,8 @@ pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
         match flag {
             "public" => listener.public = true,
             "tcp" => listener.tcp = Some(TcpOptions::default()),
+            "udp" => listener.tcp.get_or_insert_default().udp = true,
+            "port" => listener.public_port = true,
             "office" => rule.networks.push("192.0.2.0/24".parse().unwrap()),
             "password" => {
                 let mut users = Users::default();
@@ -80,6 +87,7 @@ impl Deployment {
             config.workers = 1;
             config.token_ports = vec![Port::Upstream, Port::Admin];
             config.public_url = PublicUrl::parse("https://*.example.com");
+            config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), [PUBLIC_PORT]));
             add_cluster_key(&mut config);
             if node > 0 {
                 join_cluster(&mut config);
@@ -101,6 +109,7 @@ impl Deployment {
 
     /// Starts an agent as `pico agent` does, and returns its index.
     pub(crate) fn start(&mut self, listener: ListenerOptions) -> usize {
+        self.request_port(&listener);
         let mut options = agent_kit::settings(&[]);
         options.listeners = vec![listener];
         options.token = Some(BearerToken("t".into()));
@@ -109,15 +118,24 @@ impl Deployment {
         options.instance = Some(self.agents.len() as u64 + 1);
         let rig = agent_kit::Rig::new(options);
         let (tunnels, services, requests, access) = Default::default();
-        self.agents.push(Process { rig, tunnels, services, requests, access });
+        self.agents.push(Process { rig, tunnels, services, accepted: 0, requests, access });
         self.pass(SETTLING_TIME);
         self.agents.len() - 1
     }
 
     pub(crate) fn reload(&mut self, agent: usize, listener: ListenerOptions) {
+        self.request_port(&listener);
         let message = ToAgent::replace_listener(ListenerId(0), listener).unwrap();
         self.agents[agent].rig.input(Input::Letter(message));
         self.settle();
+    }
+
+    /// Sends the request of `--public-port`, if the listener has that flag. The request can fail.
+    fn request_port(&mut self, listener: &ListenerOptions) {
+        let Some(tcp) = listener.tcp.filter(|_| listener.public_port) else { return };
+        let protocol = if tcp.udp { "udp" } else { "tcp" };
+        let body = json!({ "endpoint": listener.endpoint.as_str(), "protocols": protocol });
+        self.call_with("POST /ports", "x-pico-public-port: 1\r\n", &body.to_string());
     }
 
     pub(crate) fn stop(&mut self, agent: usize) {
@@ -172,7 +190,11 @@ impl Deployment {
 
     /// Sends a request to the admin API.
     pub(crate) fn call(&mut self, line: &str, body: &str) -> (u16, Value) {
-        let at = send(&mut self.cluster.nodes[0], line, "", body);
+        self.call_with(line, "", body)
+    }
+
+    fn call_with(&mut self, line: &str, headers: &str, body: &str) -> (u16, Value) {
+        let at = send(&mut self.cluster.nodes[0], line, headers, body);
         self.pass(Duration::from_millis(20));
         let result = response(&mut self.cluster.nodes[0], at);
         self.cluster.nodes[0].eof(at);
@@ -213,6 +235,39 @@ impl Deployment {
         text
     }
 
+    /// Connects to the public port as if it led to `endpoint`, for `tcp` or `udp`. Returns the
+    /// client, and the agent whose service has accepted the connection.
+    pub(crate) fn open_port(
+        &mut self,
+        peer: &str,
+        endpoint: &str,
+        protocol: &str,
+    ) -> (At, Option<usize>) {
+        let mut info = ConnectionInfo::default();
+        info.endpoint = endpoint.parse().ok();
+        info.local = Some(([127, 0, 0, 1], PUBLIC_PORT).into());
+        info.is_udp = protocol == "udp";
+        let before: Vec<_> = self.agents.iter().map(|agent| agent.accepted).collect();
+        let client = self.cluster.nodes[0].accept_from_with(0, Port::Proxy, peer, info);
+        self.settle();
+        let mut agents = self.agents.iter().zip(before);
+        (client, agents.position(|(agent, before)| agent.accepted > before))
+    }
+
+    /// Like `open_port`, but closes the connection.
+    pub(crate) fn visit_port(
+        &mut self,
+        peer: &str,
+        endpoint: &str,
+        protocol: &str,
+    ) -> Option<usize> {
+        let (client, agent) = self.open_port(peer, endpoint, protocol);
+        if !self.cluster.nodes[0].closed.contains(&client) {
+            self.cluster.nodes[0].lose(client);
+        }
+        agent
+    }
+
     /// Returns the status of a stranger's request, or 0 if the node holds the request.
     pub(crate) fn visit(&mut self, line: &str, headers: &str) -> u16 {
         status(&self.fetch(STRANGER, line, headers))
@@ -250,6 +305,7 @@ impl Process {
         let Some((conn, to)) = self.rig.dials.pop_front() else { return false };
         if to.port() != SERVER {
             self.services.push(conn);
+            self.accepted += 1;
         } else if is_cut_off {
             self.rig.refuse(conn);
             return true;

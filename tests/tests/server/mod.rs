@@ -3,6 +3,7 @@
 mod acme;
 mod admin_requests;
 mod admission;
+mod agent_ports;
 mod allow_list;
 mod audiences;
 mod audit_budget;

@@ -1,6 +1,7 @@
 //! A refused visit stays refused unless a later operation has granted it (`spec/protection.md`).
 //!
 //! Each operation is labeled with the visits that it names. Nothing here knows how rules combine.
+//! A public port leads only to an agent that asks for it, unless the port itself is granted.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
@@ -18,6 +19,8 @@ enum Operation {
     File(&'static str, Grant),
     /// Starts an agent for an endpoint, with its flags.
     Start(&'static str, &'static str, Grant),
+    /// Gives an agent of the start other flags.
+    Reload(usize, &'static str),
     Stop(usize),
     StopNewest,
     Disconnect,
@@ -38,10 +41,12 @@ enum Grant {
     Office(&'static str),
     /// All visits of one endpoint.
     Site(&'static str),
+    /// The public port, with any agent, until it is deleted.
+    Port,
 }
 
-use Grant::{FileUser, Nothing, Office, Site, User};
-use Operation::{Confirmed, File, Request, Start, Stop};
+use Grant::{FileUser, Nothing, Office, Port, Site, User};
+use Operation::{Confirmed, File, Reload, Request, Start, Stop};
 
 const OPERATIONS: &[Operation] = &[
     Request("PUT /rules/acme-*", PASSWORD, User(ANN)),
@@ -64,6 +69,12 @@ const OPERATIONS: &[Operation] = &[
     Start("acme-home", "", Office("acme-home")),
     Start("acme-wiki", "public", Site("acme-wiki")),
     Start("acme-open", "password", User(BOB)),
+    Start(GAME, "tcp office", Nothing),
+    Start(GAME, "tcp port", Nothing),
+    Reload(GAME_AGENT, "tcp"),
+    Request("POST /ports", r#"{"endpoint": "acme-game"}"#, Port),
+    Request("DELETE /ports/100", "", Nothing),
+    Request("PUT /rules/acme-game", r#"{"access": "public"}"#, Nothing),
     Stop(HOME_AGENT),
     Operation::StopNewest,
     Operation::Disconnect,
@@ -73,14 +84,17 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// The agents at the start, with their flags.
-const AGENTS: [(&str, &str); 5] = [
+const AGENTS: [(&str, &str); 6] = [
     ("acme-home", "password"),
     ("acme-shop", "public"),
     ("acme-open", "public"),
+    (GAME, "tcp port"),
     ("acme-db", "tcp"),
     ("acme-wiki", ""),
 ];
 const HOME_AGENT: usize = 0;
+const GAME_AGENT: usize = 3;
+const GAME: &str = "acme-game";
 const DOMAIN: &str = "www.acme.org";
 
 #[derive(Clone, Copy, Debug)]
@@ -101,12 +115,15 @@ struct Run {
     /// The endpoint to which the domain leads.
     domain: Option<&'static str>,
     is_level_three: bool,
+    /// The current flags of each agent.
+    flags: Vec<&'static str>,
+    is_port_granted: bool,
 }
 
 impl Run {
     fn new(is_level_three: bool) -> Self {
         let mut site = Deployment::with(1, |config| config.has_level_three_rules = is_level_three);
-        site.ok("PUT /tenants/acme", "{}");
+        site.ok("PUT /tenants/acme", r#"{"ports": 1}"#);
         site.ok("PUT /rules/acme-*", PASSWORD);
         site.ok("PUT /rules/acme-open", r#"{"access": "public"}"#);
         site.ok("PUT /rules/acme-home", r#"{"access": "public", "networks": "192.0.2.0/24"}"#);
@@ -134,8 +151,16 @@ impl Run {
             }
         }
         let public_endpoints = vec!["acme-shop", "acme-open"];
-        let mut run =
-            Self { site, visits, public_endpoints, domain: Some("acme-shop"), is_level_three };
+        assert_eq!(site.visit_port(STRANGER, GAME, "tcp"), Some(GAME_AGENT));
+        let mut run = Self {
+            site,
+            visits,
+            public_endpoints,
+            domain: Some("acme-shop"),
+            is_level_three,
+            flags: AGENTS.map(|(_, flags)| flags).into(),
+            is_port_granted: false,
+        };
         run.openings();
         run
     }
@@ -164,7 +189,12 @@ impl Run {
             Start(endpoint, flags, grant) => {
                 self.public_endpoints.extend((flags == "public").then_some(endpoint));
                 self.grant(grant);
+                self.flags.push(flags);
                 self.site.start(listener(endpoint, flags));
+            }
+            Reload(agent, flags) => {
+                self.flags[agent] = flags;
+                self.site.reload(agent, listener(AGENTS[agent].0, flags));
             }
             Stop(agent) => self.site.stop(agent),
             Operation::StopNewest => self.site.stop(self.site.agents.len() - 1),
@@ -192,6 +222,9 @@ impl Run {
     }
 
     fn note_request(&mut self, line: &str, status: u16) {
+        if line.starts_with("DELETE /ports/") || line.starts_with("DELETE /tenants/") {
+            self.is_port_granted = false;
+        }
         if line.contains("/tenants/") {
             self.domain = None;
             // The deletion has closed the tunnels, and the agents reconnect.
@@ -204,10 +237,11 @@ impl Run {
     }
 
     fn grant(&mut self, grant: Grant) {
+        self.is_port_granted |= matches!(grant, Port);
         let is_for_tcp = !self.is_level_three;
         self.grant_if(|visit, endpoint| match grant {
             FileUser => visit.credentials == ANN && (is_for_tcp || visit.method != "CONNECT"),
-            Nothing => false,
+            Nothing | Port => false,
             User(credentials) => visit.credentials == credentials && visit.method != "CONNECT",
             Office(name) => visit.peer == OFFICE && endpoint == Some(name),
             Site(name) => endpoint == Some(name),
@@ -224,6 +258,19 @@ impl Run {
     /// Repeats all visits. Returns those that are now admitted without a grant.
     fn openings(&mut self) -> Vec<Visit> {
         let mut openings = Vec::new();
+        for peer in [STRANGER, OFFICE] {
+            let agent = self.site.visit_port(peer, GAME, "tcp");
+            if !self.is_port_granted && agent.is_some_and(|at| !self.flags[at].contains("port")) {
+                openings.push(Visit {
+                    method: "PORT",
+                    name: GAME,
+                    peer,
+                    credentials: "",
+                    is_refused: false,
+                    is_granted: false,
+                });
+            }
+        }
         for visit in &mut self.visits {
             let line = format!("{} {}", visit.method, visit.name);
             match status(&self.site.fetch(visit.peer, &line, visit.credentials)) {
@@ -252,7 +299,7 @@ fn addresses(response: &Value) -> String {
 fn for_each_sequence(check: impl Fn([Operation; 3]) + Sync) {
     let count = OPERATIONS.len();
     // The steps are coprime with the number of operations, so a sample has each in every position.
-    let indexes = (0..count.pow(3)).step_by(effort::of(101, 13, 1));
+    let indexes = (0..count.pow(3)).step_by(effort::of(211, 23, 1));
     let sequence =
         |index: usize| [count * count, count, 1].map(|unit| OPERATIONS[index / unit % count]);
     effort::on_all_cores(indexes.map(sequence), check);
@@ -290,4 +337,9 @@ fn law_detects_an_opening_that_is_not_labeled_as_a_grant() {
         run.perform(operation);
         assert!(!run.openings().is_empty(), "{operation:?}");
     }
+    let mut run = Run::new(false);
+    run.perform(Reload(GAME_AGENT, "tcp"));
+    assert!(run.openings().is_empty());
+    run.perform(Request("POST /ports", r#"{"endpoint": "acme-game"}"#, Nothing));
+    assert!(!run.openings().is_empty());
 }

@@ -3,7 +3,7 @@
 
 use crate::server::http2::{frame, request};
 use crate::server::kit::{Agent, At, Rig};
-use crate::server::management_kit::{call, exchange, managed, node, ok, send};
+use crate::server::management_kit::{exchange, managed, node, ok, send};
 use crate::server::ports::ported;
 use crate::server::tcp::accept;
 use pico_core::auth::EndpointPattern;
@@ -206,30 +206,50 @@ fn many_calls_end_in_batches_before_the_change_is_confirmed() {
 }
 
 #[test]
-fn deleting_a_port_ends_its_connections_only_on_request() {
-    let rig = &mut ported(0, 101);
-    let mut agent = Agent::online(rig, 0, "a/tcp");
-    let mut connect = |rig: &mut Rig, port: u16| {
-        ok(rig, &format!("PUT /ports/{port}"), r#"{"endpoint": "a", "force": true}"#);
-        let client = direct(rig, |info| info.local = Some(([192, 0, 2, 1], port).into()));
-        accept(rig, &mut agent);
-        client
-    };
-    let other = connect(rig, 101);
-    for drains_first in [false, true, false] {
-        let client = connect(rig, 100);
-        if drains_first {
-            ok(rig, "DELETE /ports/100", "");
+fn connections_and_flows_end_when_their_port_no_longer_leads_to_their_endpoint() {
+    for (line, body) in [
+        ("DELETE /ports/100", ""),
+        ("DELETE /ports/100?disconnect=true", ""),
+        ("DELETE /ports/100?disconnect=false", ""),
+        ("PATCH /ports/100?confirm=true", r#"{"endpoint": "b", "force": true}"#),
+        ("PATCH /ports/100", r#"{"protocols": "OTHER"}"#),
+    ] {
+        for (protocol, other) in [("tcp", "udp"), ("udp", "tcp")] {
+            let rig = &mut ported(0, 101);
+            let mut agent = Agent::online(rig, 0, &format!("a/{protocol}"));
+            let clients = [100, 101].map(|port| connect_to_port(rig, &mut agent, port, protocol));
+            ok(rig, "PATCH /ports/100", r#"{"protocols": ["tcp", "udp"]}"#);
+            assert!(!rig.closed.contains(&clients[0]));
+            ok(rig, line, &body.replace("OTHER", other));
+            let closed = clients.map(|client| rig.closed.contains(&client));
+            assert_eq!(closed, [true, false], "{protocol}: {line} {body}");
         }
-        ok(rig, "PUT /rules/b", BAN);
-        assert_eq!(call(rig, "DELETE /ports/100?disconnect=yes", "").0, 400);
-        assert!(!rig.closed.contains(&client));
-        ok(rig, "DELETE /ports/100?disconnect=true", "");
-        assert!(rig.closed.contains(&client) && !rig.closed.contains(&other));
     }
-    let peer = &mut ported(1, 101);
+}
+
+#[test]
+fn deletion_of_a_port_ends_its_connections_on_a_node_that_only_sees_it_reopened() {
+    let rig = &mut ported(0, 100);
+    let mut agent = Agent::online(rig, 0, "a/tcp");
+    let client = connect_to_port(rig, &mut agent, 100, "tcp");
+    let peer = &mut ported(1, 100);
     exchange(rig, peer);
-    ok(peer, "DELETE /ports/101?disconnect=true", "");
+    ok(peer, "DELETE /ports/100", "");
+    ok(peer, "PUT /ports/100", r#"{"endpoint": "a", "force": true}"#);
     exchange(rig, peer);
-    assert!(rig.closed.contains(&other));
+    assert!(rig.closed.contains(&client));
+    let client = connect_to_port(rig, &mut agent, 100, "tcp");
+    assert!(!rig.closed.contains(&client));
+}
+
+fn connect_to_port(rig: &mut Rig, agent: &mut Agent, port: u16, protocol: &str) -> At {
+    let body = json!({ "endpoint": "a", "protocols": protocol });
+    ok(rig, &format!("PUT /ports/{port}"), &body.to_string());
+    let client = direct(rig, |info| {
+        info.local = Some(([192, 0, 2, 1], port).into());
+        info.is_udp = protocol == "udp";
+    });
+    let (stream, _) = agent.called(rig);
+    agent.interim(rig, stream, 101, &[("upgrade", &format!("pico-{protocol}"))]);
+    client
 }

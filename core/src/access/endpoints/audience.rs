@@ -38,6 +38,8 @@ pub(crate) enum Requirement<'a> {
     Local,
     /// This endpoint is offline, and its next agent may declare it public.
     Declaration(&'a str),
+    /// This endpoint is offline, and its next agent may ask for its public port.
+    PortDeclaration(&'a str),
     Token,
     Certificate,
     Password(&'a Users),
@@ -169,6 +171,9 @@ impl<'a> Audience<'a> {
         if self.has(|requirement| matches!(requirement, Requirement::Declaration(_))) {
             text += ", if its agent is public";
         }
+        if self.has(|requirement| matches!(requirement, Requirement::PortDeclaration(_))) {
+            text += ", if its agent has --public-port";
+        }
         text
     }
 
@@ -208,6 +213,7 @@ impl Requirement<'_> {
             Self::Nothing
             | Self::Impossible(_)
             | Self::Declaration(_)
+            | Self::PortDeclaration(_)
             | Self::Private(_)
             | Self::AgentCredentials(_)
             | Self::AgentNetworks(_) => None,
@@ -228,7 +234,9 @@ impl Requirement<'_> {
             Self::Networks(list) => is_allowlist(list).then_some("some networks"),
             Self::AgentNetworks(_) => Some("some networks"),
             Self::Methods(_) | Self::Paths(_) => Some("some requests"),
-            Self::Nothing | Self::Declaration(_) | Self::Denylist(_) => None,
+            Self::Nothing | Self::Declaration(_) | Self::PortDeclaration(_) | Self::Denylist(_) => {
+                None
+            }
         }
     }
 
@@ -241,6 +249,7 @@ impl Requirement<'_> {
             Self::Denylist(_) => "fewer denied networks",
             Self::Methods(_) => "other methods",
             Self::Declaration(_)
+            | Self::PortDeclaration(_)
             | Self::Private(_)
             | Self::AgentCredentials(_)
             | Self::AgentNetworks(_) => "another agent",
@@ -340,7 +349,7 @@ impl Comparer {
     fn implies(&mut self, new: Requirement<'_>, old: Requirement<'_>) -> bool {
         use Requirement::{
             AgentCredentials, AgentNetworks, Certificate, Declaration, Local, Login, Methods,
-            Networks, Password, Paths, Private, Token,
+            Networks, Password, Paths, PortDeclaration, Private, Token,
         };
         match (new, old) {
             // A token also passes a login.
@@ -354,6 +363,7 @@ impl Comparer {
             }
             (Login(new), Login(old)) => new.is_subset_of(old),
             (Declaration(new), Declaration(old))
+            | (PortDeclaration(new), PortDeclaration(old))
             | (Private(new), Private(old))
             | (AgentCredentials(new), AgentCredentials(old))
             | (AgentNetworks(new), AgentNetworks(old)) => new == old,

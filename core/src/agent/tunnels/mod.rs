@@ -318,7 +318,7 @@ impl Tunnels {
         let RegistrationGroup { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
         access.protection(self.prefer_protected_agents).write_header(&mut more);
         if let Some(declaration) = access.declaration {
-            declaration.write_header(&mut more);
+            declaration.write_headers(&mut more, tcp.is_none());
         }
         self.sharing_terms(at).write_headers(&mut more);
         if self.report_access {

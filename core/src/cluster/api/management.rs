@@ -126,6 +126,7 @@ pub struct Port {
     pub port: u16,
     pub endpoint: Option<String>,
     pub protocols: Vec<String>,
+    pub agent_protocols: Vec<String>,
     pub tenant: Option<String>,
     pub urls: Vec<String>,
     pub status: String,

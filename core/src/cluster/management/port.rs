@@ -39,6 +39,9 @@ pub(crate) struct Target {
     pub(crate) endpoint: String,
     pub(crate) tcp: bool,
     pub(crate) udp: bool,
+    /// The names of the protocols that only agents have requested. The others are explicit grants.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) agent_protocols: BTreeSet<String>,
 }
 
 /// The port numbers on which a node cannot listen, by cause.
@@ -100,10 +103,7 @@ impl Reservation {
         }
         let both = self.target.clone().zip(other.target);
         let had_targets = both.is_some();
-        let target = both.filter(|(one, other)| one.endpoint == other.endpoint).map(|(a, b)| {
-            Target { tcp: a.tcp && b.tcp, udp: a.udp && b.udp, endpoint: a.endpoint }
-        });
-        let target = target.filter(|target| target.tcp || target.udp);
+        let target = both.and_then(|(one, other)| one.intersect(&other));
         let conflict = target.is_none() && (had_targets || self.conflict || other.conflict);
         let used = self.used || other.used;
         let name_epoch = self.name_epoch.min(other.name_epoch);
@@ -116,6 +116,29 @@ impl Reservation {
 impl Target {
     pub(crate) fn protocols(&self) -> impl Iterator<Item = Protocol> + use<> {
         self.tcp.then_some(Protocol::Tcp).into_iter().chain(self.udp.then_some(Protocol::Udp))
+    }
+
+    /// Returns whether only agents have requested a protocol.
+    pub(crate) fn is_of_agent(&self, protocol: Protocol) -> bool {
+        self.agent_protocols.contains(protocol.name())
+    }
+
+    /// Returns whether the port is open for a protocol, whatever the agents declare.
+    pub(crate) fn is_granted(&self, protocol: Protocol) -> bool {
+        self.protocols().any(|own| own == protocol) && !self.is_of_agent(protocol)
+    }
+
+    /// Leaves to agents those of the port's protocols that are not granted.
+    pub(crate) fn grant_only(&mut self, is_granted: impl Fn(Protocol) -> bool) {
+        let others = self.protocols().filter(|protocol| !is_granted(*protocol));
+        self.agent_protocols = others.map(|protocol| protocol.name().into()).collect();
+    }
+
+    fn intersect(&self, other: &Self) -> Option<Self> {
+        let mut both =
+            Self { tcp: self.tcp && other.tcp, udp: self.udp && other.udp, ..self.clone() };
+        both.grant_only(|protocol| self.is_granted(protocol) && other.is_granted(protocol));
+        (self.endpoint == other.endpoint && (both.tcp || both.udp)).then_some(both)
     }
 }
 

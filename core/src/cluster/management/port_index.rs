@@ -143,12 +143,12 @@ impl PortIndex {
             return None;
         }
         let endpoint = target.endpoint.parse().ok()?;
-        let plain_name_user = port.plain_name_user().map(Arc::from);
         Some(OpenPort {
             number,
             endpoint,
             protocols: target.protocols().collect(),
-            plain_name_user,
+            agent_protocols: target.protocols().filter(|one| target.is_of_agent(*one)).collect(),
+            plain_name_user: port.plain_name_user().map(Arc::from),
         })
     }
 }

@@ -60,6 +60,8 @@ pub struct OpenPort {
     pub endpoint: EndpointId,
     /// TCP, UDP or both.
     pub protocols: Vec<Protocol>,
+    /// Those of the protocols that only agents have requested.
+    pub agent_protocols: Vec<Protocol>,
     /// The port's tenant, if the endpoint is a plain name.
     pub plain_name_user: Option<Arc<str>>,
 }
@@ -104,11 +106,6 @@ impl Registry {
     /// Returns the tenant with this name, if it exists.
     pub fn tenant(&self, name: &str) -> Option<&TenantState> {
         self.tenants.get(name).filter(|tenant| tenant.exists)
-    }
-
-    /// Returns whether the tenant with this name exists and is not suspended.
-    pub(crate) fn is_tenant_active(&self, name: &str) -> bool {
-        self.tenant(name).is_some_and(|tenant| !tenant.suspended)
     }
 
     /// Returns the name of the tenant that owns an endpoint ID or pattern, if that tenant exists.
@@ -167,12 +164,20 @@ impl Registry {
     }
 
     /// Iterates over the public ports that lead to a TCP or UDP endpoint.
-    pub(crate) fn ports_of<'a>(&'a self, key: &'a RouteKey) -> impl Iterator<Item = u16> {
-        let has_protocol = |port: &OpenPort| port.protocols.contains(&key.protocol);
-        let all = self.ports_by_endpoint.get(key.id.as_str()).into_iter().flatten().copied();
-        all.filter(move |number| {
-            self.ports.get(&super::port::key(*number)).is_some_and(has_protocol)
-        })
+    pub(crate) fn ports_of<'a>(&'a self, key: &'a RouteKey) -> impl Iterator<Item = &'a OpenPort> {
+        let numbers = self.ports_by_endpoint.get(key.id.as_str()).into_iter().flatten();
+        numbers.filter_map(|number| self.port_to(key, *number))
+    }
+
+    /// Returns the public port with this number, if it leads to a TCP or UDP endpoint.
+    pub(crate) fn port_to(&self, key: &RouteKey, number: u16) -> Option<&OpenPort> {
+        let port = self.ports.get(&super::port::key(number))?;
+        (port.endpoint == key.id && port.protocols.contains(&key.protocol)).then_some(port)
+    }
+
+    /// Returns whether an endpoint has a port that leads only to the agents that ask for it.
+    pub(crate) fn has_agent_port(&self, key: &RouteKey) -> bool {
+        self.ports_of(key).any(|port| port.needs_declaration(key.protocol))
     }
 
     /// Sets the endpoint of a custom domain or wildcard, or removes the name.
@@ -204,6 +209,13 @@ impl Registry {
     /// Returns whether an endpoint belongs to a suspended tenant.
     pub(crate) fn is_endpoint_suspended(&self, endpoint: &EndpointId) -> bool {
         !self.suspended.is_empty() && self.suspended.get(owning_tenant(endpoint.as_str())).is_some()
+    }
+}
+
+impl OpenPort {
+    /// Returns whether the port leads only to the agents that ask for a public port.
+    pub(crate) fn needs_declaration(&self, protocol: Protocol) -> bool {
+        self.agent_protocols.contains(&protocol)
     }
 }
 

@@ -180,7 +180,8 @@ const STAGES: [BootstrapStage; 3] =
 /// The protections in the order of their weights. The first stands for tunnels on standby.
 const PROTECTION_LEVELS: [Protection; 4] =
     [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
-const DECLARATIONS: [Declaration; 2] = [Declaration::Networks, Declaration::Public];
+const DECLARATIONS: [Declaration; 3] =
+    [Declaration::Networks, Declaration::Public, Declaration::PortWithNetworks];
 const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
 
 #[cfg(test)]

@@ -91,12 +91,20 @@ impl Snapshot {
         self.combine_rules();
     }
 
-    /// Returns the URLs at which clients reach an endpoint.
-    pub(in crate::node) fn urls(&self, public: Option<&PublicUrl>, key: &RouteKey) -> Vec<String> {
+    /// Returns the URLs at which clients reach an agent of an endpoint. A port that an agent has
+    /// requested counts only if this agent `is_declared`.
+    pub(in crate::node) fn urls(
+        &self,
+        public: Option<&PublicUrl>,
+        key: &RouteKey,
+        is_declared: bool,
+    ) -> Vec<String> {
         if key.protocol == Protocol::Http {
             return public.map(|url| url.urls_for(&key.id, &self.rules.hosts)).unwrap_or_default();
         }
-        self.registry.ports_of(key).map(|number| port_url(public, key, number)).collect()
+        let ports = self.registry.ports_of(key);
+        let ports = ports.filter(|port| is_declared || !port.needs_declaration(key.protocol));
+        ports.map(|port| port_url(public, key, port.number)).collect()
     }
 
     /// Returns whether workers handle all requests in the same way with either snapshot, apart from
@@ -132,11 +140,7 @@ impl Snapshot {
             || self.login.as_ref().map(Arc::as_ptr) != before.login.as_ref().map(Arc::as_ptr)
             || !new.rules.changes_since(&old.rules).is_empty()
             || !new.port_disconnections.changes_since(&old.port_disconnections).is_empty()
-            || new
-                .tenants
-                .changes_since(&old.tenants)
-                .into_iter()
-                .any(|name| !new.is_tenant_active(name))
+            || new.ports.changes_since(&old.ports).iter().any(|key| old.ports.get(key).is_some())
     }
 
     /// Returns whether other names may need automatic certificates than with `before`.
@@ -172,10 +176,11 @@ impl Snapshot {
             Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts));
     }
 
-    /// Returns whether clients can reach an endpoint without HTTP: by a port or TLS passthrough.
+    /// Returns whether clients can reach any agent of an endpoint without HTTP: by a port or TLS
+    /// passthrough.
     pub(in crate::node) fn has_direct_way(&self, key: &RouteKey, config: &NodeConfig) -> bool {
         key.protocol == Protocol::Tcp && self.rules.is_passthrough(&key.id)
             || config.has_fixed_port(key)
-            || self.registry.ports_of(key).next().is_some()
+            || self.registry.ports_of(key).any(|port| !port.needs_declaration(key.protocol))
     }
 }

@@ -173,6 +173,7 @@ mod tests {
             number: 2000,
             endpoint: "db".parse().unwrap(),
             protocols: vec![Protocol::Tcp],
+            agent_protocols: Vec::new(),
             plain_name_user: None,
         };
         let mut registry = Registry::default();

@@ -98,7 +98,8 @@ impl Tunnels {
 /// Sends an agent the public URLs of its endpoint, if the node's configuration allows any.
 pub(super) fn send_urls(io: &Io, conns: &mut Connections, conn: ConnId, key: &RouteKey) {
     let public = io.config.public_url.as_ref();
-    let urls = io.snapshot.urls(public, key);
+    let is_declared = conns.agent(conn).is_some_and(AgentConnection::is_declared);
+    let urls = io.snapshot.urls(public, key, is_declared);
     let is_due = match key.protocol {
         Protocol::Http => public.is_some(),
         Protocol::Tcp | Protocol::Udp => io.config.public_ports.is_some(),

@@ -3,10 +3,11 @@
 use super::admin::{Session, error_code};
 use super::admin_target::{AdminTarget, Credentials, UrlSource};
 use super::manage::port;
-use super::manage::requests::{warn, warnings};
+use super::manage::requests::{send, warn, warnings};
 use super::option;
 use clap::{Arg, ArgMatches};
-use pico_core::internal::Backoff;
+use http::Method;
+use pico_core::internal::{Backoff, PUBLIC_PORT_HEADER};
 use pico_io::config::{Agent, PublicPort, Refusal, TokenOrigin};
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
@@ -152,7 +153,8 @@ impl Api {
         let protocol = if port.is_udp { "udp" } else { "tcp" };
         let endpoint = port.endpoint.as_str();
         let body = json!({ "endpoint": endpoint, "protocols": [protocol], "port": port.number });
-        let response = port::create(&mut self.session()?, &body)?;
+        let header = Some((PUBLIC_PORT_HEADER, "1"));
+        let response = send(&mut self.session()?, Method::POST, "/ports", header, &body)?;
         let failure = response["message"].as_str().filter(|_| response["status"] != "active");
         warnings(&response).chain(failure).for_each(warn);
         Ok(())

@@ -8,6 +8,7 @@ use pico_sim::e2e::{
 };
 use serde_json::Value;
 use std::fs;
+use std::io::Read as _;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ mod driver {
     pico_sim::on_each_runtime!(port_carries_tcp_and_udp_until_it_is_deleted);
 }
 pico_sim::once!(
+    port_of_an_agent_closes_without_the_flag_or_the_key,
     port_opens_on_each_node_that_can_bind_it,
     flag_is_refused_where_it_cannot_work,
     udp_agent_without_a_name_explains_how_to_share_its_port,
@@ -89,6 +91,43 @@ fn port_carries_tcp_and_udp_until_it_is_deleted(on: &'static Runtime) {
     laptop.run(&format!("port delete {}", port.port())).ok();
     assert!(TcpStream::connect(port).is_err());
     tcp.wait_for("the end of the address", |line| line.contains(r#""urls":[]"#).then_some(()));
+}
+
+fn port_of_an_agent_closes_without_the_flag_or_the_key(on: &'static Runtime) {
+    let (_host, _server, laptop, port) = set_up(on, "ports-declared", "");
+    let service = Service::start("db");
+    let is_refused = || {
+        let read = TcpStream::connect(port).and_then(|mut client| client.read(&mut [0]));
+        !matches!(read, Ok(1..))
+    };
+    let mut first =
+        laptop.start(&format!("tcp {} --name db --public-port --json", service.target()));
+    urls(&mut first);
+    assert_eq!(status(port), 200);
+    drop(first);
+
+    let write = |keys: &str| {
+        let addr = format!("tcp://{}", service.target());
+        let file = format!("listeners: [{{endpoint: alice-db, addr: '{addr}'{keys}}}]");
+        fs::write(laptop.path("agent.yaml"), file).unwrap();
+    };
+    let has_audience = |text: &str| {
+        let explanation = laptop.json(&format!("explain tcp://localhost:{}", port.port()));
+        explanation["addresses"][0]["audience"] == text
+    };
+    write("");
+    let _second = laptop.start("agent start --config agent.yaml --watch");
+    until_slowly("the second agent", || has_audience("nobody"));
+    assert!(is_refused());
+    write(", public-port: true");
+    until_slowly("the key", || has_audience("anyone"));
+    assert_eq!(status(port), 200);
+    write("");
+    until_slowly("the removal of the key", || has_audience("nobody"));
+    assert!(is_refused());
+    assert!(laptop.run("port list").ok().contains("--public-port"));
+    laptop.run("port add alice-db").ok();
+    assert_eq!(status(port), 200);
 }
 
 fn port_opens_on_each_node_that_can_bind_it(on: &'static Runtime) {

@@ -53,8 +53,8 @@ impl EffectiveAccess<'_> {
         }
         for protocol in [Protocol::Tcp, Protocol::Udp] {
             let key = RouteKey { protocol, id: id.clone() };
-            let numbers = self.snapshot.registry.ports_of(&key);
-            all.extend(numbers.map(|number| Address::PublicPort(number, protocol)));
+            let ports = self.snapshot.registry.ports_of(&key);
+            all.extend(ports.map(|port| Address::PublicPort(port.number, protocol)));
             if self.config.has_fixed_port(&key) {
                 all.push(Address::FixedPort(key));
             }
@@ -75,7 +75,11 @@ impl EffectiveAccess<'_> {
             Address::PublicPort(number, protocol) => {
                 let port = self.snapshot.registry.ports.get(&port::key(*number))?;
                 let id = port.protocols.contains(protocol).then_some(&port.endpoint)?;
-                (id.to_string(), Way::Direct(*protocol))
+                if port.needs_declaration(*protocol) {
+                    (id.to_string(), Way::AgentPort(*protocol))
+                } else {
+                    (id.to_string(), Way::Direct(*protocol))
+                }
             }
             Address::FixedPort(key) => (key.id.to_string(), Way::Direct(key.protocol)),
         };

@@ -204,6 +204,7 @@ fn describe(
         Requirement::Undeclared => "nobody can connect: the endpoint is not declared public".into(),
         Requirement::Local => "clients must be on the server's machine".into(),
         Requirement::Declaration(_) => "the agent must be public or protected".into(),
+        Requirement::PortDeclaration(_) => "the agent must have --public-port".into(),
         Requirement::Token => "clients need a token for the endpoint".into(),
         Requirement::Certificate => "clients need a client certificate".into(),
         Requirement::Password(_) => "clients need a password".into(),

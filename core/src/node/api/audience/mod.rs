@@ -43,6 +43,8 @@ pub(in crate::node) enum Way {
     Connect,
     /// A fixed or public port, or TLS passthrough. Its clients present no credentials.
     Direct(Protocol),
+    /// Like `Direct`, for a public port that leads only to the agents that ask for a port.
+    AgentPort(Protocol),
 }
 
 /// The least restricted of an endpoint's agents.
@@ -60,8 +62,16 @@ impl Way {
         match self {
             Self::Http => Protocol::Http,
             Self::Connect => Protocol::Tcp,
-            Self::Direct(protocol) => protocol,
+            Self::Direct(protocol) | Self::AgentPort(protocol) => protocol,
         }
+    }
+}
+
+impl Agents {
+    /// Returns whether an agent without credentials serves the calls that no node has checked.
+    pub(in crate::node) fn is_declared(self, protocol: Protocol) -> bool {
+        let is_http = protocol == Protocol::Http;
+        matches!(self, Self::Declared(declaration) if declaration.admits_unchecked(is_http))
     }
 }
 
@@ -86,10 +96,19 @@ impl<'a> EffectiveAccess<'a> {
                     audience.require(Requirement::Impossible(NEEDS_OWNER_TOKEN), AGENT);
                 }
             }
-            Agents::Declared(Declaration::Networks) => {
+            Agents::Declared(Declaration::Networks | Declaration::PortWithNetworks) => {
                 audience.require(Requirement::AgentNetworks(name), AGENT);
             }
             Agents::Undeclared | Agents::Declared(_) | Agents::Offline => {}
+        }
+        if let Way::AgentPort(protocol) = way {
+            if agents == Agents::Offline {
+                audience.require(Requirement::PortDeclaration(name), PORT_FLAG);
+            } else if agents.is_declared(protocol) {
+                audience.require(Requirement::Nothing, PORT_FLAG);
+            } else {
+                audience.require(Requirement::Impossible(NO_PORT_FLAG), AGENT);
+            }
         }
         if is_http && self.config.requires_grant(rule.as_ref()) {
             let (requirement, source) = match agents {
@@ -97,7 +116,8 @@ impl<'a> EffectiveAccess<'a> {
                 Agents::Undeclared => (Requirement::Undeclared, DEFAULT),
                 Agents::Offline => (Requirement::Declaration(name), DEFAULT),
                 Agents::Declared(Declaration::Public) => (Requirement::Nothing, PUBLIC_FLAG),
-                Agents::Declared(Declaration::Networks) | Agents::Protected => return audience,
+                Agents::Declared(Declaration::Networks | Declaration::PortWithNetworks)
+                | Agents::Protected => return audience,
             };
             let scope = rule.map(|rule| rule.exempt_scope()).unwrap_or_default();
             audience.conditions.push(Condition { requirement, scope, source });
@@ -130,10 +150,11 @@ impl<'a> EffectiveAccess<'a> {
             let why = "TLS passthrough needs a TCP agent";
             audience.require(Requirement::Impossible(why), Source::Other("passthrough"));
         }
-        if let Way::Direct(_) = way {
+        if let Way::Direct(_) | Way::AgentPort(_) = way {
             let credentials = audience.conditions.iter().find(|one| one.is_rule_credential());
             match credentials.map(|condition| condition.source) {
                 Some(source) => audience.require(Requirement::Impossible(NO_CREDENTIALS), source),
+                None if matches!(way, Way::AgentPort(_)) => {}
                 None => audience.require(Requirement::Nothing, DIRECT_WAY),
             }
         } else if self.config.proxy_requires_certificate {
@@ -159,7 +180,10 @@ impl<'a> EffectiveAccess<'a> {
             Protocol::Udp => None,
         };
         let is_direct = self.snapshot.has_direct_way(key, self.config);
-        usual.into_iter().chain(is_direct.then_some(Way::Direct(key.protocol)))
+        let direct = is_direct.then_some(Way::Direct(key.protocol));
+        let has_agent_port = self.snapshot.registry.has_agent_port(key);
+        let agent_port = has_agent_port.then_some(Way::AgentPort(key.protocol));
+        [usual, direct, agent_port].into_iter().flatten()
     }
 
     /// Returns the restrictions that this node enforces on the most open way to these agents.
@@ -223,10 +247,12 @@ pub(in crate::node) const UNDECLARED_ADVICE: &str = "start the agent with --publ
 
 const AGENT: Source<'static> = Source::Other("the agent");
 const PUBLIC_FLAG: Source<'static> = Source::Other("the agent's --public");
+const PORT_FLAG: Source<'static> = Source::Other("the agent's --public-port");
 const DIRECT_WAY: Source<'static> = Source::Other("the port or TLS passthrough");
 const DEFAULT: Source<'static> = Source::Other("the server's default");
 const TRIAL: Source<'static> = Source::Other("the trial server");
 const TENANT: Source<'static> = Source::Other("the operator");
 const NEEDS_OWNER_TOKEN: &str = "the endpoint is private, and this client cannot present a token";
+const NO_PORT_FLAG: &str = "the agent runs without --public-port";
 const NO_CREDENTIALS: &str = "the clients of a port cannot present the required credentials";
 const NO_TOKEN_KEYS: &str = "TCP clients need a token, but the server lacks upstream.auth";

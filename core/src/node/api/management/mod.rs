@@ -114,4 +114,11 @@ impl core::fmt::Debug for Command {
 }
 
 /// The headers that handlers read. Others are dropped, because they include the token.
-const HEADERS: [&[u8]; 5] = [b"accept", b"host", b"idempotency-key", b"if-match", b"if-none-match"];
+const HEADERS: [&[u8]; 6] = [
+    b"accept",
+    b"host",
+    b"idempotency-key",
+    b"if-match",
+    b"if-none-match",
+    crate::protocols::protection::PUBLIC_PORT_HEADER.as_bytes(),
+];

@@ -11,8 +11,9 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::{PublicPort, Reservation, Target, format_ranges, key};
 use crate::cluster::management::{Entry, OpenPort, PortIndex};
-use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
+use crate::cluster::records::{Kind, Record};
 use crate::node::api::audience::{Agents, Way};
+use crate::protocols::protection::PUBLIC_PORT_HEADER;
 use crate::routing::{EndpointId, Peers, Protocol, RouteKey, port_url};
 use serde_json::{Value, json};
 
@@ -49,6 +50,7 @@ pub(in crate::node) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
 }
 
 /// Gives an endpoint a port for some protocols, unless it has one. Takes nothing from any endpoint.
+/// An agent's request grants nothing by itself: the port leads to the agents that declare it.
 pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     tx.parameters()?.reject_unknown()?;
     let mut body = tx.body(&())?;
@@ -57,11 +59,15 @@ pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let mut assignment = Assignment::parse(tx, body)?;
     let number = given.map_or_else(|| choose_port(tx, &assignment.target), Ok)?;
     let target = &mut assignment.target;
-    let current = current_target(tx, number);
-    match current {
+    if tx.command.head.fields.get(PUBLIC_PORT_HEADER).is_some() {
+        target.grant_only(|_| false);
+    }
+    match current_target(tx, number) {
         Some(old) if old.endpoint == target.endpoint => {
+            let added = target.clone();
             target.tcp = target.tcp || old.tcp;
             target.udp = target.udp || old.udp;
+            target.grant_only(|protocol| added.is_granted(protocol) || old.is_granted(protocol));
         }
         Some(old) if !assignment.force => {
             return Err(Error::conflict(format!(
@@ -90,7 +96,11 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     {
         return Err(Error::invalid("port", "expected the same number as in the path"));
     }
-    let assignment = Assignment::parse(tx, body)?;
+    let mut assignment = Assignment::parse(tx, body)?;
+    // Writing back a port that was read must not turn an agent's request into a grant.
+    if let Some(old) = current.filter(|old| old.endpoint == assignment.target.endpoint) {
+        assignment.target.grant_only(|protocol| !old.is_of_agent(protocol));
+    }
     assign(tx, number, assignment)
 }
 
@@ -102,37 +112,20 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     if !is_known && !own.is_some_and(|reserved| reserved.used) {
         return Err(not_found(number));
     }
-    let disconnects = wants_disconnect(tx)?;
+    let mut parameters = tx.parameters()?;
+    // Every deletion disconnects, so this parameter has no effect.
+    parameters.take_parsed::<bool>("disconnect")?;
+    parameters.reject_unknown()?;
     tx.check_entity_tags(&visible_entry(tx, number))?;
     tx.require_on_all_nodes(Kind::PORT, &key(number));
-    if disconnects {
+    if is_assigned(tx, number) {
+        // This also ends the connections on a node that sees the port again only once it has reopened.
         let next = tx.registry().last_disconnection(number).saturating_add(1);
         entry.disconnected = Some(next.max(tx.request.received_at));
-    }
-    if is_assigned(tx, number) {
         let rest = own.cloned().and_then(Reservation::without_target);
         save(tx, number, &mut entry, rest, "delete")?;
-    } else if disconnects {
-        // An earlier request has deleted the port, and has left its connections to finish.
-        tx.store(&key(number), &mut entry, NEVER_EXPIRES)?;
-        let tenant = own.and_then(|own| own.tenant.clone());
-        let mut change = tx.new_audit_entry(
-            "delete",
-            format!("port {number}"),
-            tenant.as_deref().unwrap_or_default(),
-        );
-        change.tenant = tenant;
-        tx.audit_entry = Some(change);
     }
     Ok(Output::deleted())
-}
-
-/// Returns whether a deletion asks to end the port's connections.
-fn wants_disconnect(tx: &Transaction<'_>) -> Result<bool, Error> {
-    let mut parameters = tx.parameters()?;
-    let is_wanted = parameters.take_parsed("disconnect")?.unwrap_or(false);
-    parameters.reject_unknown()?;
-    Ok(is_wanted)
 }
 
 /// Marks the port in a response as failed, if a node has since failed to listen on it.
@@ -168,7 +161,7 @@ impl Assignment {
         let text: Option<String> = body.take("endpoint", expected)?;
         let protocols = body.take_list_or("protocols", INVALID_PROTOCOLS_MESSAGE)?;
         let force = body.take("force", "true or false")?.unwrap_or(false);
-        body.reject_unknown(&["tenant", "urls", "status", "message"])?;
+        body.reject_unknown(&["agent_protocols", "tenant", "urls", "status", "message"])?;
         let key = text.and_then(|text| RouteKey::new(Protocol::Tcp, text.parse().ok()?).ok());
         let key = key.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
         if protocols.iter().any(|protocol| protocol != "tcp" && protocol != "udp") {
@@ -181,7 +174,8 @@ impl Assignment {
         let has = |name: &str| protocols.iter().any(|protocol| protocol == name);
         let tcp = has("tcp") || protocols.is_empty();
         let udp = has("udp");
-        Ok(Self { target: Target { endpoint: key.id.as_str().into(), tcp, udp }, force })
+        let endpoint = key.id.as_str().into();
+        Ok(Self { target: Target { endpoint, tcp, udp, agent_protocols: BTreeSet::new() }, force })
     }
 }
 
@@ -253,15 +247,19 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
     if kept.is_none() {
         require_available(tx, number, force)?;
     }
+    // An agent asks for its port before it registers its name.
     if old.is_none_or(|old| old.endpoint != target.endpoint)
+        && target.agent_protocols.is_empty()
         && let Ok(pattern) = EndpointPattern::parse(&target.endpoint)
     {
         names::check_endpoint(tx, &pattern);
     }
     if let Some(open) = tx.registry().ports.get(&key(number))
-        && let Ok(endpoint) = target.endpoint.parse()
+        && let Ok(endpoint) = target.endpoint.parse::<EndpointId>()
+        && endpoint != open.endpoint
     {
-        let moved = OpenPort { endpoint, ..open.clone() };
+        let agent_protocols = target.protocols().filter(|one| target.is_of_agent(*one)).collect();
+        let moved = OpenPort { endpoint, agent_protocols, ..open.clone() };
         access_review::check(tx, |_| {}, |objects| objects.ports.set(&key(number), Some(moved)))?;
     } else {
         access_review::check_doubts(tx)?;
@@ -327,6 +325,7 @@ fn save(
             [
                 ("endpoint", a.endpoint != b.endpoint),
                 ("protocols", protocol_names(&a) != protocol_names(&b)),
+                ("agent_protocols", a.agent_protocols != b.agent_protocols),
             ]
         };
         let fields = old.1.zip(new.1).filter(|_| action == "update").into_iter().flat_map(differs);
@@ -403,11 +402,17 @@ fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Por
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
         problem = unreachable_reason(tx, port, &reservation, &id);
         view.protocols = protocol_names(target);
+        view.agent_protocols = target.agent_protocols.iter().cloned().collect();
         view.endpoint = Some(target.endpoint.clone());
         view.tenant = reservation.tenant;
     }
     view.status = if problem.is_some() { "failed" } else { "active" }.into();
-    view.message = problem.unwrap_or_else(|| "the port is open".into());
+    view.message = match problem {
+        Some(problem) => problem,
+        None if view.agent_protocols.is_empty() => "the port is open".into(),
+        None if view.agent_protocols == view.protocols => AGENT_PORT_MESSAGE.into(),
+        None => format!("for {}, {AGENT_PORT_MESSAGE}", view.agent_protocols.concat()),
+    };
     view
 }
 
@@ -451,6 +456,7 @@ fn bind_failure_message<'a>(
 
 /// The number of further ports that an error suggests.
 const SUGGESTED_PORT_COUNT: usize = 16;
+const AGENT_PORT_MESSAGE: &str = "the port leads only to agents with --public-port";
 const INVALID_PROTOCOLS_MESSAGE: &str = "expected tcp, udp or both";
 const CONFLICT_MESSAGE: &str = "the port is closed, because the sides of a partition gave it to \
     different endpoints or tenants; assign it again, or delete it";

@@ -17,7 +17,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::History;
 use crate::cluster::management::{PortIndex, Registry, grants};
 use crate::cluster::records;
-use crate::node::api::audience::EffectiveAccess;
+use crate::node::api::audience::{Agents, EffectiveAccess};
 use crate::node::api::management::Management;
 use crate::node::api::management::ports::live_bind_failures;
 use crate::node::api::problems::{Digests, FileStatus};
@@ -113,7 +113,9 @@ impl<'a> NodeView<'a> {
 
     /// Returns the URLs at which clients reach an endpoint, as its agents receive them.
     pub(in crate::node) fn public_urls(&self, key: &RouteKey) -> Vec<String> {
-        self.snapshot.urls(self.config.public_url.as_ref(), key)
+        let agents = self.access().agents_of(key.id.as_str(), key.protocol);
+        let is_declared = agents == Agents::Offline || agents.is_declared(key.protocol);
+        self.snapshot.urls(self.config.public_url.as_ref(), key, is_declared)
     }
 
     /// Returns whether an endpoint has a tunnel on a node that this node cannot reach.

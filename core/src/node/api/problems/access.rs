@@ -80,9 +80,16 @@ pub(super) fn check_replicas(list: &mut List, node: &NodeView<'_>, replicas: &Re
     let differing = replicas.agents.differing(node, &[Networks, Denylist, Requests, PublicPaths]);
     add_endpoints(list, &problem, differing);
 
-    let message = "one agent gets no requests, because it is neither public nor protected";
-    let problem = Problem::new(Kind::AccessDiffers, message).with_hint(REPLICA_HINT);
-    add_endpoints(list, &problem, replicas.undeclared.iter().filter_map(|key| key.parse().ok()));
+    let undeclared = replicas.undeclared.iter().filter_map(|key| key.parse::<RouteKey>().ok());
+    for key in undeclared {
+        let message = if key.protocol == Protocol::Http {
+            "one agent gets no requests, because it is neither public nor protected"
+        } else {
+            "one agent gets no connections, because only another has --public-port"
+        };
+        let problem = Problem::new(Kind::AccessDiffers, message).with_hint(REPLICA_HINT);
+        add_endpoints(list, &problem, [key].into_iter());
+    }
 
     let message = "a less restricted agent takes over if the protected agent disconnects";
     let problem = Problem::new(Kind::OpenStandby, message).with_hint(REPLICA_HINT);
@@ -116,7 +123,8 @@ pub(super) fn check_audiences(list: &mut List, node: &NodeView<'_>, cx: &Context
                 continue;
             }
             Some((way, Condition { requirement: Requirement::Impossible(why), .. })) => {
-                let port = if matches!(way, Way::Direct(_)) { " to the port" } else { "" };
+                let is_port = matches!(way, Way::Direct(_) | Way::AgentPort(_));
+                let port = if is_port { " to the port" } else { "" };
                 let message = format!("nobody can connect{port}, because {why}");
                 Problem::new(Kind::Blocked, message).with_hint(BLOCKED_HINT)
             }

@@ -69,7 +69,7 @@ impl Admission {
         let port = parse_addresses(head).destination.port();
         let mut fixed_ports = self.config.fixed_ports.iter();
         self.snapshot.rules.is_passthrough(&key.id)
-            || self.snapshot.registry.ports_of(key).any(|public| public == port)
+            || self.snapshot.registry.ports_of(key).any(|public| public.number == port)
             || fixed_ports.any(|(address, id)| address.port() == port && *id == key.id)
     }
 }

@@ -57,8 +57,10 @@ pub(in crate::node) struct AgentOrigin {
 
 impl AgentOrigin {
     /// Returns whether the agent may receive the calls that the entry node has not checked.
-    pub(in crate::node) fn is_declared(&self) -> bool {
-        self.audience.is_some() || self.protection >= Protection::Password
+    pub(in crate::node) fn is_declared(&self, protocol: Protocol) -> bool {
+        self.audience
+            .is_some_and(|declaration| declaration.admits_unchecked(protocol == Protocol::Http))
+            || self.protection >= Protection::Password
     }
 }
 
@@ -110,7 +112,8 @@ impl Admission {
             crate::access::login::wire::announce_support(&mut response.fields);
         }
         let mut sharing = SharingTerms::from_headers(&request.head.fields);
-        let audience = Declaration::from_headers(&request.head.fields);
+        let audience =
+            Declaration::from_headers(&request.head.fields, key.protocol == Protocol::Http);
         // A grant must not come back when a protected agent stops.
         sharing.is_displacement_final = true;
         response

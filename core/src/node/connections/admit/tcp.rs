@@ -25,6 +25,8 @@ pub(in crate::node) struct TcpRequest {
     pub(in crate::node) accept_response: Option<Box<ResponseHead>>,
     /// The forwarder's request for a resumable connection.
     pub(in crate::node) resumption: Option<handshake::Request>,
+    /// Whether the client has connected to a port that only agents have requested.
+    pub(in crate::node) needs_declaration: bool,
 }
 
 /// How a client reaches a TCP endpoint.
@@ -38,7 +40,11 @@ pub(in crate::node) enum ConnectMethod {
 
 impl TcpRequest {
     /// Creates the request of a connection whose endpoint the driver has determined.
-    pub(in crate::node) fn direct(transport: TransportProtocol, endpoint: EndpointId) -> Self {
+    pub(in crate::node) fn direct(
+        transport: TransportProtocol,
+        endpoint: EndpointId,
+        needs_declaration: bool,
+    ) -> Self {
         let head = RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), Fields::new());
         Self {
             method: ConnectMethod::Direct,
@@ -47,6 +53,7 @@ impl TcpRequest {
             head,
             accept_response: None,
             resumption: None,
+            needs_declaration,
         }
     }
 }
@@ -90,6 +97,7 @@ impl Admission {
                 head: request.head,
                 accept_response: None,
                 resumption: None,
+                needs_declaration: false,
             };
         }
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
@@ -114,6 +122,7 @@ impl Admission {
             head: request.head,
             accept_response,
             resumption,
+            needs_declaration: false,
         }
     }
 }

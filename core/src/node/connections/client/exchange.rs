@@ -67,6 +67,8 @@ struct InFlight {
     is_restricted: bool,
     /// Whether the call has passed a check or has a grant, so that any agent may serve it.
     is_checked: bool,
+    /// Whether the client has connected to a port that only agents have requested.
+    is_on_agent_port: bool,
     /// Whether the client is on the machine of a trial server.
     has_trial_grant: bool,
     /// Whether an error response is an HTML page.

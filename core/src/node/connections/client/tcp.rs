@@ -66,10 +66,11 @@ impl TcpConnection {
         let limits = Arc::clone(&client.config.limits);
         let input = if info.is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
         let stream = Stream::new(input, Outbox::new(), limits);
-        let stage = Stage::direct(&client, endpoint, info);
+        let entrance = Entrance::new(info, &endpoint, &client.admission);
+        let needs_declaration = entrance.as_ref().is_some_and(Entrance::needs_declaration);
+        let stage = Stage::direct(&client, endpoint, info, needs_declaration);
         let postgres = info.is_postgres.then(TlsNegotiation::default);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
-        let entrance = Entrance::new(info, &client.admission.snapshot);
         let this = Self::new(client, Exchange::default(), stream, ConnectMethod::Direct, stage);
         Self { entrance, transport, postgres_negotiation: postgres, ..this }
     }

@@ -73,7 +73,7 @@ pub(in crate::node) fn splice_headers(
     shortcut.write_header(&mut headers);
     origin.protection.write_header(&mut headers);
     if let Some(declaration) = origin.audience {
-        declaration.write_header(&mut headers);
+        declaration.write_headers(&mut headers, true);
     }
     headers.push(AGENT_ADDRESS_HEADER.as_bytes(), address.to_string().as_bytes());
     if let Some(token) = token {

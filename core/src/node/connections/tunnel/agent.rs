@@ -190,6 +190,14 @@ impl AgentConnection {
         })
     }
 
+    /// Returns whether the agent receives the calls that the entry node has not checked.
+    pub(in crate::node) fn is_declared(&self) -> bool {
+        let Some(Registration { key, origin, .. }) = self.registration.as_deref() else {
+            return false;
+        };
+        origin.is_declared(key.protocol)
+    }
+
     pub(in crate::node) fn is_private(&self) -> bool {
         self.registration.as_ref().is_some_and(|registration| registration.origin.private)
     }

@@ -84,7 +84,7 @@ impl Registration {
             None => checked::mark(fields, false),
             Some(false) => {}
         }
-        self.origin.is_declared()
+        self.origin.is_declared(self.key.protocol)
     }
 
     /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of

@@ -442,8 +442,11 @@ impl Routing {
     /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
     /// so they never see a new target that has to yield.
     fn review_precedence(&mut self, cx: &Context<'_>, key: &RouteKey) {
-        let needs_declaration = key.protocol == Protocol::Http
-            && cx.config.requires_grant(cx.snapshot.rules.of(&key.id).as_ref());
+        let needs_declaration = if key.protocol == Protocol::Http {
+            cx.config.requires_grant(cx.snapshot.rules.of(&key.id).as_ref())
+        } else {
+            cx.snapshot.registry.has_agent_port(key)
+        };
         let review = self.precedence.review(key, self.table.routes(), needs_declaration);
         for change in review.changes {
             match change {

@@ -90,8 +90,14 @@ impl Precedence {
     ) -> Option<RouteKey> {
         let (agent, _) = self.tunnels.get_mut(&target)?;
         agent.restrictions = restrictions;
-        let has_allowlist = restrictions & Restriction::Networks.bit() != 0;
-        agent.audience.take_if(|declared| *declared == Declaration::Networks && !has_allowlist)?;
+        if restrictions & Restriction::Networks.bit() != 0 {
+            return None;
+        }
+        agent.audience = match agent.audience? {
+            Declaration::Networks => None,
+            Declaration::PortWithNetworks => Some(Declaration::Public),
+            Declaration::Public => return None,
+        };
         Some(agent.key.clone())
     }
 
@@ -144,7 +150,7 @@ impl Precedence {
     }
 
     /// Decides which of an endpoint's targets move to or from standby. With `needs_declaration`,
-    /// neither a rule nor a token lets an undeclared agent serve the endpoint.
+    /// some calls have no grant that lets an undeclared agent serve them.
     pub(super) fn review(
         &mut self,
         key: &RouteKey,
@@ -174,13 +180,15 @@ impl Precedence {
         let causes: Vec<_> =
             targets.iter().map(|(target, _)| self.decide_standby(key, *target, best)).collect();
         let has_declared_agent = targets.iter().zip(&causes).any(|((target, _), cause)| {
-            cause.is_none() && matches!(self.agents_behind(key, *target), Agents::Declared(_))
+            cause.is_none() && self.agents_behind(key, *target).is_declared(key.protocol)
         });
         for ((target, role), cause) in targets.into_iter().zip(causes) {
+            let agents = self.agents_behind(key, target);
             let is_refused = needs_declaration
                 && has_declared_agent
                 && !target.is_remote()
-                && self.agents_behind(key, target) == Agents::Undeclared;
+                && agents != Agents::Protected
+                && !agents.is_declared(key.protocol);
             let cause = cause.or(is_refused.then_some(StandbyCause::Undeclared));
             changes.extend(self.set_standby(key, target, role, cause));
         }
@@ -212,8 +220,10 @@ impl Precedence {
             let cause = self.standby_cause(key, target);
             report.standby = cause.is_some_and(|cause| cause != StandbyCause::Undeclared);
             report.name_in_use = self.is_name_in_use(key, target);
-            if cause == Some(StandbyCause::Undeclared) && report.has(Restriction::Local) {
-                // Not even the clients of a trial server reach this agent.
+            let has_other_clients =
+                report.has(Restriction::Local) || key.protocol != Protocol::Http;
+            if cause == Some(StandbyCause::Undeclared) && has_other_clients {
+                // Not even the clients of a trial server or of `pico forward` reach this agent.
                 report.restrictions = vec![Restriction::Blocked, Restriction::Undeclared];
             }
             let Target::Tunnel { worker, conn } = target else { continue };

@@ -13,8 +13,7 @@ use http::Method;
 use pico_core::internal::api::management::Port;
 use pico_io::log;
 use pico_io::run::Failure;
-use serde_json::{Value, json};
-use std::io;
+use serde_json::json;
 
 pub(super) fn command() -> Command {
     let port = || positional_arg(NUMBER_ARG, "The port number").value_parser(parse_port_number);
@@ -36,8 +35,8 @@ pub(super) fn command() -> Command {
         api_command("show", "Show a port's addresses and status", [port()]).alias("status"),
         api_command(
             "delete",
-            "Close a port",
-            [port(), flag("disconnect", "Also end the port's open TCP connections")],
+            "Close a port, and end its connections",
+            [port(), flag("disconnect", "Has no effect").hide(true)],
         ),
     ];
     command_group(("port", "Open a public port for a TCP or UDP endpoint"), HELP, actions)
@@ -49,7 +48,6 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let target = format!("/ports/{number}");
     let response = match verb {
         "list" => return output::print_list::<Port>(session, "/ports", &["tenant"], matches),
-        "delete" if matches.get_flag("disconnect") => return disconnect(session, number, matches),
         "delete" => {
             return output::delete_object(session, &target, &format!("the port {number}"), matches)
                 .map(drop);
@@ -64,7 +62,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
                 "port": given,
                 "force": matches.get_flag("force"),
             });
-            let response = create(session, &body)?;
+            let response = send_unconditional(session, Method::POST, "/ports", &body)?;
             if has_default_protocol && response["protocols"] == json!(["tcp"]) {
                 log::write_stderr("the port accepts only TCP; for UDP, repeat this with --udp");
             }
@@ -73,22 +71,6 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         _ => get(session, &target)?,
     };
     output::print_object::<Port>(matches, &response)
-}
-
-/// Deletes a port, unless it is deleted already, and ends its connections.
-fn disconnect(session: &mut Session, number: u16, matches: &ArgMatches) -> Result<(), Failure> {
-    let target = format!("/ports/{number}?disconnect=true");
-    let response = send_unconditional(session, Method::DELETE, &target, &Value::Null)?;
-    output::print(
-        matches,
-        &response,
-        &format!("Deleted the port {number}, and ended its connections."),
-    )
-}
-
-/// Sends `POST /ports`.
-pub(in crate::commands) fn create(session: &mut Session, body: &Value) -> io::Result<Value> {
-    send_unconditional(session, Method::POST, "/ports", body)
 }
 
 pub(in crate::commands) fn parse_port_number(text: &str) -> Result<u16, &'static str> {
@@ -101,7 +83,8 @@ impl Row for Port {
     const OPTIONAL_COLUMNS: &[&str] = &["DETAILS"];
 
     fn cells(&self) -> Vec<String> {
-        let details = if self.status == "active" { "" } else { &self.message };
+        let is_open = self.status == "active" && self.agent_protocols.is_empty();
+        let details = if is_open { "" } else { &self.message };
         let endpoint = self.endpoint.clone().unwrap_or_default();
         vec![
             self.port.to_string(),
@@ -116,7 +99,7 @@ impl Row for Port {
 const NUMBER_ARG: &str = "number";
 
 const HELP: &str = "\
-A port is open on all nodes until it is deleted, and anybody can connect to it. The server needs
+Anybody can connect to a port that you add, on all nodes, until it is deleted. The server needs
 proxy.ports. A tenant uses the ports that the operator has reserved with pico tenant set --ports.
 
 Examples:

@@ -149,21 +149,22 @@ pub(in crate::commands) fn warn(warning: &str) {
     log::write_stderr(&format!("warning: {}", log::escape(warning)));
 }
 
-fn send(
+/// Sends a request with an optional header, and asks for a confirmation if the node requires one.
+pub(in crate::commands) fn send(
     session: &mut Session,
     method: Method,
     target: &str,
-    condition: Option<(&str, &str)>,
+    header: Option<(&str, &str)>,
     body: &Value,
 ) -> io::Result<Value> {
     let body = (!body.is_null()).then(|| body.to_string());
-    let mut result = session.send(method.clone(), target, condition, body.clone());
+    let mut result = session.send(method.clone(), target, header, body.clone());
     if let Err(error) = &result
         && error_code(error) == Some("confirmation_required")
     {
         access_changes::confirm(&error_body(error).unwrap_or_default(), session.is_confirmed)?;
         let separator = if target.contains('?') { '&' } else { '?' };
-        result = session.send(method, &format!("{target}{separator}confirm=true"), condition, body);
+        result = session.send(method, &format!("{target}{separator}confirm=true"), header, body);
     }
     let json = serde_json::from_str(&result?).ok().filter(Value::is_object);
     json.ok_or_else(|| io::Error::other(UNEXPECTED_RESPONSE_MESSAGE))

@@ -41,6 +41,10 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
 
 fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     let has = |restriction| access.restrictions.contains(&restriction);
+    let is_raw = service.starts_with("tcp://") || service.starts_with("udp://");
+    if has(Restriction::Undeclared) && is_raw {
+        return "nobody while another agent serves this name with --public-port".into();
+    }
     if has(Restriction::Undeclared) {
         let exception = if has(Restriction::PublicPaths) { ", except for some paths" } else { "" };
         return format!("nobody{exception}: {UNDECLARED_MESSAGE}");

@@ -39,4 +39,4 @@ const addPort = () => openForm({
 });
 
 const deletePort = (port) => confirmAction("Delete", port.endpoint ? `port ${port.port} of ${port.endpoint}` : `port ${port.port}`,
-  "The port closes on all nodes. Open TCP connections continue.", () => remove(objectPath("ports", port.port), port));
+  "The port closes on all nodes, and its connections end.", () => remove(objectPath("ports", port.port), port));

@@ -54,9 +54,10 @@ impl ListenerSettings {
             health,
             access,
             spa: _,
-            public_port: _,
+            public_port,
         } = self;
         listener.public = access.public;
+        listener.public_port = *public_port != PortRequest::Off;
         listener.retry_for = *retry_for;
         listener.headers.clone_from(headers);
         match target {

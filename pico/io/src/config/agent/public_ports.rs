@@ -56,15 +56,13 @@ impl Agent {
     /// Requests a port for the only listener, if it serves TCP or UDP. The error follows the name
     /// of the flag.
     pub fn request_public_port(&mut self, number: Option<u16>) -> Result<(), String> {
-        let listener = self.options.listeners.last();
-        let Some((endpoint, tcp)) =
-            listener.and_then(|listener| Some((listener.endpoint.clone(), listener.tcp?)))
-        else {
-            return Ok(());
-        };
+        let Some(listener) = self.options.listeners.last_mut() else { return Ok(()) };
+        let Some(tcp) = listener.tcp else { return Ok(()) };
         if tcp.private {
             return Err(format!("{PRIVATE_CONFLICT}; remove this flag or --private"));
         }
+        listener.public_port = true;
+        let endpoint = listener.endpoint.clone();
         self.public_ports = vec![PublicPort { endpoint, is_udp: tcp.udp, number }];
         self.check_port_credential()
     }

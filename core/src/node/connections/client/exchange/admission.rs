@@ -151,9 +151,11 @@ impl Exchange {
         self.request.has_trial_grant =
             admission.has_trial_grant(head, client.peer.ip(), client.local_addr);
         // The last check refuses the request unless it has the credentials that these require.
-        self.request.is_checked = self.request.has_trial_grant
+        let is_granted = self.request.has_trial_grant
             || admission.is_checked_by_way(rule, self.request.connect_method)
             || rule.is_some_and(|rule| rule.grants((!is_tcp).then_some(head)));
+        // A rule decides who may use an agent's port, but only the agent keeps it open.
+        self.request.is_checked = is_granted && !self.request.is_on_agent_port;
         let passes_for_all_clients = forwarded.is_empty()
             && rule.is_some_and(EffectiveRule::has_allowlist)
             && admission.is_from_untrusted_proxy(head, client.peer.ip());

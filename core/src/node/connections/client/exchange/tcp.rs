@@ -22,7 +22,8 @@ impl Exchange {
         client: &mut Client,
         request: TcpRequest,
     ) {
-        let TcpRequest { method, transport, endpoint, head, resumption, .. } = request;
+        let TcpRequest { method, transport, endpoint, head, resumption, needs_declaration, .. } =
+            request;
         let peer = client.peer;
         let local = client.local_addr;
         let origin = ClientAddresses {
@@ -41,6 +42,7 @@ impl Exchange {
         record.is_udp = transport == TransportProtocol::Udp;
         self.open_call(client, false, true, record);
         self.request.connect_method = Some(method);
+        self.request.is_on_agent_port = needs_declaration;
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::build_request(transport, name, origin, &id);
         if transport == TransportProtocol::Udp {

@@ -24,7 +24,12 @@ pub(super) enum Stage {
 
 impl Stage {
     /// Returns the first stage of a connection whose endpoint the driver has determined.
-    pub(super) fn direct(client: &Client, endpoint: EndpointId, info: &ConnectionInfo) -> Self {
+    pub(super) fn direct(
+        client: &Client,
+        endpoint: EndpointId,
+        info: &ConnectionInfo,
+        needs_declaration: bool,
+    ) -> Self {
         let peer = client.peer.ip().to_canonical();
         let now = client.clock.now();
         // PROXY protocol version 1 has no LOCAL command, so a check names the proxy as its source.
@@ -33,7 +38,7 @@ impl Stage {
             && info.proxy.is_none_or(|proxy| proxy.ip().to_canonical() == peer)
             && client.admission.config.is_layer4_proxy(peer);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
-        let request = Box::new(TcpRequest::direct(transport, endpoint));
+        let request = Box::new(TcpRequest::direct(transport, endpoint, needs_declaration));
         if may_be_check {
             Self::DetectingHealthCheck(request, now + HEALTH_CHECK_TIMEOUT)
         } else {
