@@ -124,14 +124,13 @@ fn excuse(
         .or_else(|| path.single_server_exit(run).filter(|_| record.visit.kind.is_session()))
 }
 
-/// Returns whether a node may refuse a visit because it cannot tell a new tunnel's route from that
-/// of a tenant that has just been deleted.
+/// Returns whether a visit may have met a new tunnel on a node that lacks a tenant's deletion.
 fn may_be_blocked(run: &Run, visit: &FinishedVisit<'_>, site: Site) -> bool {
     let blocks = |deletion: &PolicyVersion| {
         let spread = deletion.enforced.unwrap_or(visit.ended);
         let spreading = deletion.requested..spread + TRANSIT;
         deletion.requested <= visit.ended
-            && visit.record.began <= spread + BLOCKING_MAX
+            && visit.record.began <= spread + TRANSIT
             && run.tunnels.of(site.endpoint()).any(|tunnel| spreading.contains(&tunnel.opened))
     };
     visit.arrivals.is_empty()
@@ -155,5 +154,3 @@ fn note_coverage(run: &Run, visit: &FinishedVisit<'_>, site: Site) {
 
 /// The time in which an agent that was refused registers again: its longest backoff and a dial.
 const REGISTRATION: Duration = Duration::from_secs(20);
-/// How long a node may block the endpoints of a deleted tenant (`spec/credentials.md`).
-const BLOCKING_MAX: Duration = Duration::from_secs(10);

@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::server::deployment::{ANN, Deployment, STRANGER, listener};
 use crate::server::history_kit::story;
+use crate::server::inherit::PASSWORD;
 use crate::server::kit::admin::response;
 use crate::server::kit::{Agent, At, Cluster, Rig, instance_id, route_key};
 use crate::server::management_kit::{UNIX, backup, call, exchange, managed, ok, restore, send};
@@ -541,20 +543,35 @@ fn latest_deletion_of_a_tenant_applies_after_a_partition() {
 }
 
 #[test]
-fn deleted_tenants_endpoint_is_not_forwarded_to_a_node_that_still_serves_it() {
-    let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
-    let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();
-    cluster.nodes[0]
-        .write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
-    cluster.route(0, "acme-web", 1);
-    assert_eq!(cluster.request(0, "DELETE /tenants/acme").0, 200);
-    let request = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: acme-web\r\n\r\n";
-    cluster.asks(1, request);
-    assert_eq!(cluster.dials, 0);
-    // By now, the route belongs to another agent that may use the name.
-    cluster.pass(SECOND * 11);
-    cluster.asks(1, request);
-    assert_eq!(cluster.dials, 1);
+fn node_reaches_no_tunnel_on_a_node_that_lacks_the_deletion_of_its_tenant() {
+    let mut site = Deployment::new(2);
+    site.ok("PUT /tenants/acme", "{}");
+    site.ok("PUT /rules/acme-*", PASSWORD);
+    let agent = site.start(listener("acme-web", "public"));
+    site.pass(SECOND * 2);
+    assert_eq!([ANN, ""].map(|user| site.visit("GET acme-web", user)), [200, 401]);
+
+    // The link that the first visit has opened keeps working.
+    site.cluster.shut.extend([0, 1]);
+    site.ok("DELETE /tenants/acme?confirm=true", "");
+    let late = site.start(listener("acme-late", "public"));
+    for is_created_again in [false, true] {
+        if is_created_again {
+            site.call("PUT /tenants/acme", r#"{"adopt": true}"#);
+        }
+        for name in ["GET acme-web", "GET acme-late"] {
+            let client = site.open(STRANGER, name, "");
+            site.pass(SECOND * 6);
+            assert_eq!(status(&mut site.cluster.nodes[0], client), 502, "{name}");
+        }
+    }
+    assert!(site.cluster.nodes[1].node.snapshot().registry.tenant("acme").is_some());
+    assert_eq!([agent, late].map(|at| site.agents[at].requests.len()), [1, 0]);
+
+    // The agents' tokens do not depend on the tenant.
+    site.cluster.shut.clear();
+    site.pass(SECOND * 15);
+    assert_eq!(site.visit("GET acme-web", ""), 200);
 }
 
 #[test]

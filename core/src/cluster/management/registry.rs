@@ -119,7 +119,15 @@ impl Registry {
         if self.plain_name_users.is_empty() || self.tenant(name).is_some() {
             return name;
         }
-        self.plain_name_users.get(&bounded_name(endpoint)).map_or(name, |tenant| tenant)
+        self.plain_name_user(endpoint.as_str()).unwrap_or(name)
+    }
+
+    /// Returns the tenant whose credential serves a plain name, even if that tenant is deleted.
+    pub(crate) fn plain_name_user(&self, name: &str) -> Option<&str> {
+        if self.plain_name_users.is_empty() {
+            return None;
+        }
+        self.plain_name_users.get(&bounded_text(name)).map(|tenant| &**tenant)
     }
 
     /// Returns the name under which an endpoint shares memory and links with others: its tenant's
@@ -237,7 +245,10 @@ fn edit_hosts(registry: &mut Registry, endpoint: &EndpointId, edit: impl FnOnce(
 
 /// Returns a form of a plain name that fits into a directory entry together with a tenant's name.
 pub(crate) fn bounded_name(endpoint: &EndpointId) -> Cow<'_, str> {
-    let name = endpoint.as_str();
+    bounded_text(endpoint.as_str())
+}
+
+fn bounded_text(name: &str) -> Cow<'_, str> {
     if name.len() <= BOUNDED_NAME_MAX {
         return name.into();
     }

@@ -9,6 +9,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Action;
 use crate::interface::log_event::DisconnectReason;
+use crate::node::connections::tunnel::epochs;
 use crate::node::connections::tunnel::outbound::OutboundLink;
 use crate::node::message::{CallId, ToControlPlane};
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -56,7 +57,7 @@ impl Worker {
         &mut self,
         instance: InstanceId,
         call: CallId,
-        event: StreamEvent,
+        mut event: StreamEvent,
     ) {
         let begins = matches!(event, StreamEvent::Request { .. });
         let link = if begins {
@@ -72,6 +73,9 @@ impl Worker {
                 let now = self.io.now();
                 let may_be_retry =
                     begins && self.router.has_new_link_failure(now, &self.io.config.limits);
+                if let StreamEvent::Request { head, .. } = &mut event {
+                    epochs::add_to_call(&self.io.snapshot.registry, head);
+                }
                 self.conns.with_link(conn, |link| {
                     if may_be_retry {
                         link.mark_retry();

@@ -35,8 +35,6 @@ impl Worker {
                 tunnels::send_urls(&self.io, &mut self.conns, conn, &endpoint);
             }
             self.with_authorizer(|authorizer, cx| authorizer.withdraw_access(cx, &before.registry));
-            let registry = &self.io.snapshot.registry;
-            self.router.block_deleted_tenants(self.io.now(), &before.registry, registry);
             self.public_ports.update(&before.registry, &self.io.snapshot.registry);
         }
         self.recheck_calls();

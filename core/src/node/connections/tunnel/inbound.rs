@@ -263,6 +263,9 @@ impl InboundLink {
         {
             admitted = Err(Reason::Forbidden);
         }
+        if super::epochs::is_behind(&self.admission.snapshot.registry, &head) {
+            admitted = Err(Reason::NotMine);
+        }
         if let Ok(key) = &admitted
             && self.admission.lacks_memory_for(&key.id)
         {

@@ -28,6 +28,7 @@ macro_rules! delegate_to_stage {
 pub(in crate::node) mod agent;
 mod agent_distance;
 mod deferred_resets;
+pub(in crate::node) mod epochs;
 mod handshake;
 pub(in crate::node) mod inbound;
 pub(in crate::node) mod outbound;

@@ -5,7 +5,6 @@
 //! ordinary calls, for resumptions and in the search for a UDP session. [`rescue`] uses it for the
 //! calls that already wait at a silent target.
 
-mod closing;
 mod flow_moves;
 mod health;
 mod nodes;
@@ -27,14 +26,12 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Rng;
 use crate::basics::time::Instant;
-use crate::cluster::management::Registry;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
     EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, NodeDistances, PeerHealth,
     Peers, Protocol, RouteKey, Routes, Target,
 };
-use closing::ClosingEndpoints;
 use flow_moves::FlowMoves;
 use health::{Health, WatchedChoice};
 use nodes::Nodes;
@@ -53,7 +50,6 @@ pub(super) struct Router {
     loads: Loads,
     health: Health,
     pings: Pings,
-    closing: ClosingEndpoints,
     returning_clients: ReturningClients,
     suspects: Suspects,
     second_attempts: SecondAttempts,
@@ -132,7 +128,6 @@ impl Router {
             loads: Loads::new(),
             health: Health::default(),
             pings: Pings::default(),
-            closing: ClosingEndpoints::default(),
             returning_clients: ReturningClients::new(now),
             suspects: Suspects::new(now),
             second_attempts: SecondAttempts::default(),
@@ -153,9 +148,6 @@ impl Router {
     ) -> Decision {
         self.loads.expire(now);
         let Attempt { is_forwarded, has_waited, is_cut_off, .. } = attempt;
-        if !is_forwarded && self.closing.contains(now, &pending.endpoint) {
-            return Decision::new(Verdict::NoUpstream);
-        }
         let agents = self.routes.availability(&pending.endpoint);
         let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, agents };
         let selection = Selection { routes: &self.routes, signals };
@@ -284,18 +276,7 @@ impl Router {
     }
 
     pub(super) fn set_routes(&mut self, routes: Arc<Routes>) {
-        self.closing.on_routes_changed(&routes);
         self.routes = routes;
-    }
-
-    /// Stops forwarding calls to the tunnels of tenants that were deleted between two registries.
-    pub(super) fn block_deleted_tenants(
-        &mut self,
-        now: Instant,
-        before: &Registry,
-        after: &Registry,
-    ) {
-        self.closing.add(now, &self.routes, before, after);
     }
 
     pub(super) fn set_peers(&mut self, peers: Arc<Peers>) {
