@@ -519,6 +519,48 @@ fn deleting_a_tenant_removes_its_names_from_earlier_tokens_for_good() {
     assert_eq!(register(rig, "acme", "new"), 101);
 }
 
+/// Sets the subject of the signed tokens that are verified from now on.
+fn set_subject(rig: &mut Rig, name: &str, issuer: &str) {
+    let grant = rig.grant.as_mut().unwrap();
+    grant.name = name.into();
+    grant.subject = Some(TokenName::new(name).with_issuer(&TokenName::new(issuer)));
+}
+
+#[test]
+fn deleting_a_tenant_ends_the_earlier_tokens_of_its_subject_on_all_ports() {
+    for (issuer, is_ended) in [("-", true), ("https://login.example.com", false)] {
+        let rig = &mut node(0, &ALL);
+        assert_eq!(manage(rig, "t"), 200);
+        sign(rig, &["shop"], UNIX);
+        set_subject(rig, "acme", issuer);
+        let mut agent = online(rig, "shop", "old");
+        let operator = send_as(rig, "old", "GET /tenants", "");
+        assert_eq!(status(rig, operator), 200);
+
+        assert_eq!(call_as(rig, "t", "DELETE /tenants/acme", "").0, 200);
+        assert_eq!(is_open(rig, &mut agent), !is_ended);
+        rig.set_clock(UNIX + 1);
+        assert_eq!(call_as(rig, "t", "PUT /tenants/acme", "").0, 201);
+        rig.receive(operator, request("old").as_bytes());
+        let statuses = [status(rig, operator), manage(rig, "old"), register(rig, "shop", "old")];
+        assert_eq!(statuses, if is_ended { [401; 3] } else { [200, 200, 101] });
+        sign(rig, &["shop"], UNIX + 1);
+        assert_eq!([manage(rig, "new"), register(rig, "shop", "new")], [200, 101]);
+    }
+}
+
+#[test]
+fn deleting_a_tenant_revokes_its_admin_token_from_a_clock_that_is_ahead() {
+    let rig = &mut node(0, &ALL);
+    sign(rig, &[], UNIX + 30);
+    set_subject(rig, "acme", "-");
+    assert_eq!(manage(rig, "early"), 200);
+    sign(rig, &[], UNIX);
+    set_subject(rig, "ann", "-");
+    assert_eq!(call_as(rig, "other", "DELETE /tenants/acme", "").0, 200);
+    assert_eq!(call_as(rig, "other", "GET /status/revocations", "").1["total"], 1);
+}
+
 #[test]
 fn deleting_a_tenant_revokes_a_token_from_a_clock_that_is_ahead() {
     let rig = &mut node(0, &ALL);

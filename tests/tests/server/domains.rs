@@ -45,7 +45,7 @@ pub(crate) fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u
     rig.deaf.clear();
     for mut message in std::mem::take(&mut rig.unheard) {
         if let Message::ControlPlane(ToControlPlane::AdminRequest(request)) = &mut message {
-            let grant = Grant { name: tenant.into(), ..Grant::default() };
+            let grant = Grant { name: tenant.into(), issued: UNIX + 10, ..Grant::default() };
             Arc::make_mut(request).caller =
                 Caller::Authenticated(Principal::new(Role::Tenant, grant).into());
         }
@@ -272,6 +272,8 @@ fn claims_are_limited_delay_no_other_tenant_and_vanish_with_their_own() {
     assert_eq!(lookups(rig)[0].host, HOST);
 
     ok(rig, "DELETE /tenants/acme", "");
+    // The deletion voids the tokens that were issued before it.
+    rig.set_clock(UNIX + 10);
     ok(rig, "PUT /tenants/acme", "");
     assert_eq!(ok(rig, "GET /domains", "")["domains"].as_array().unwrap().len(), 1);
     assert_eq!(call_as(rig, "acme", "PUT /domains/n0.org", &to("acme")).0, 201);

@@ -278,7 +278,7 @@ fn removal_names_the_access_that_remains() {
         ("POST /revocations?token=ID", [true, true, true, true]),
         ("POST /revocations?subject=acme", [false, false, true, true]),
         ("DELETE /tenants/acme/credentials/ID", [true, true, true, true]),
-        ("DELETE /tenants/acme", [false, true, true, false]),
+        ("DELETE /tenants/acme", [false, false, true, false]),
     ] {
         let rig = &mut node(0);
         let invite =

@@ -192,14 +192,23 @@ pub(crate) fn restrict_principal(
         return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(holder) };
     }
     let issued = earliest_issue_time(grant.issued, now);
-    let is_void = |pattern: &EndpointPattern| {
-        let tenant = registry.tenants.get(owning_tenant(pattern.as_str()));
+    let predates_deletion = |name: &str| {
+        let tenant = registry.tenants.get(name);
         tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted_at)
     };
+    if own_subject(grant).is_some_and(predates_deletion) {
+        return Err(Reason::Unauthenticated);
+    }
+    let is_void = |pattern: &EndpointPattern| predates_deletion(owning_tenant(pattern.as_str()));
     if grant.endpoints.iter().any(is_void) {
         Arc::make_mut(&mut holder).grant.endpoints.retain(|pattern| !is_void(pattern));
     }
     Ok(holder)
+}
+
+/// Returns a token's subject, if that can name a tenant. The users of another issuer are unrelated.
+pub(crate) fn own_subject(grant: &Grant) -> Option<&str> {
+    (grant.subject_namespace() == TokenName::no_issuer()).then_some(&grant.name)
 }
 
 /// Iterates over the owner of each of a token's patterns. A pattern that spans several owners

@@ -87,6 +87,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let claims = json!({ "aud": ports, "sub": name, "endpoints": endpoints });
     profile.token = Some(issue_token(&upstream_key, claims, lifetime)?);
     if matches.get_flag(ADMIN) {
+        // A client of the API may have deleted a tenant with this name within the same second.
+        super::revoke::wait_for_next_second();
         let claims = json!({ "aud": audience(ADMIN), "sub": name });
         profile.admin_token = Some(issue_token(&key(ADMIN)?, claims, lifetime)?);
         profile.admin_url =

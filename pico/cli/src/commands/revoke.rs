@@ -319,7 +319,7 @@ fn warn(warning: &str) {
 /// Sleeps until the next full second. A token's issue time has one-second resolution, so a token
 /// created right after the command returns would otherwise be revoked too.
 #[expect(clippy::disallowed_methods, reason = "this waits for the clock, not for an event")]
-fn wait_for_next_second() {
+pub(super) fn wait_for_next_second() {
     thread::sleep(Duration::from_millis(1_000 - Clock::milliseconds_since_1970() % 1_000));
 }
 

@@ -19,6 +19,7 @@ pico_sim::once!(
     refused_invite_creates_no_tenant,
     error_of_the_node_does_not_lead_to_a_signed_token,
     only_the_operator_and_admins_see_the_status,
+    deleted_user_loses_admin_access_until_invited_again,
     found_configuration_selects_an_admin_port_only_on_this_machine,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
 );
@@ -244,6 +245,18 @@ fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
     host.run("revoke subject ops --yes").ok();
     let run = laptop.run("status");
     assert!(run.code == Some(1) && run.err.contains("token of profile ops@localhost"), "{run:?}");
+}
+
+fn deleted_user_loses_admin_access_until_invited_again(on: &'static Runtime) {
+    let [host, laptop] = ["deleted-host", "deleted-laptop"].map(|name| Machine::new(on, name));
+    let _server = host.serve("localhost", "state-dir: state");
+    laptop.log_in(&host, "ops --admin");
+    laptop.run("backup first.backup").ok();
+    host.run("tenant delete ops --yes").ok();
+    let run = laptop.run("backup second.backup");
+    assert!(run.code == Some(1) && run.err.contains("unauthenticated"), "{run:?}");
+    laptop.log_in(&host, "ops --admin");
+    laptop.run("backup second.backup").ok();
 }
 
 fn found_configuration_selects_an_admin_port_only_on_this_machine(on: &'static Runtime) {

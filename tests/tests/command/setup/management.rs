@@ -54,7 +54,6 @@ fn tenant_commands_change_only_the_named_settings(on: &'static Runtime) {
     let error = host.run(&format!("credential delete acme {token}")).refused("hex");
     assert!(!error.contains(token.trim()));
     let run = host.run("tenant rm acme --yes");
-    assert!(run.err.contains("pico revoke subject acme"), "{run:?}");
     assert_eq!(run.ok().lines().count(), 1);
     assert!(host.run("tenant show acme").err.contains("not_found"));
     assert_eq!(host.json("status audit --limit 1")["changes"][0]["action"], "delete");

@@ -110,20 +110,20 @@ pub(super) fn before_credential_deletion(tx: &Transaction<'_>, key: &str, output
 pub(super) fn before_tenant_deletion(tx: &Transaction<'_>, tenant: &str, output: &mut Output) {
     let registry = tx.registry();
     let now = tx.request.received_at;
-    // Version 0.1.4 did not record which invites have an admin token.
-    let is_invite = |key: &str| {
-        let entry = Entry::<Credential>::read(tx.records, key);
-        !is_subject_revoked(tenant, entry.created, tx.node.revocations, now)
-            && entry
-                .object
-                .is_some_and(|credential| credential.description.starts_with(INVITE_DESCRIPTION))
-    };
-    if credential_keys(tx, tenant).any(is_invite) {
-        let text = format!(
-            "any admin token of {tenant} (pico invite --admin) and any signed token for other \
-             names stay valid; to revoke them, run: pico revoke subject {tenant}"
-        );
-        output.add_warning("tokens_remain", &text);
+    let mut created = Vec::new();
+    for (key, credential) in registry.credentials.iter() {
+        if credential.created_by.as_ref().is_some_and(|creator| creator.actor == tenant)
+            && key.split('/').next() != Some(tenant)
+            && grants::is_valid(registry, tx.node.revocations, key, now)
+        {
+            created.push(String::from(key));
+        }
+    }
+    if !created.is_empty() {
+        created.sort();
+        let text =
+            format!("the credentials that {tenant} created stay valid: {}", summarize(&created));
+        output.add_warning("credentials_remain", &text);
     }
     if plain_name_credentials(registry, tenant).next().is_some()
         && let Some(text) = plain_rules_warning(registry, tenant)

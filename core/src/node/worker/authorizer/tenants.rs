@@ -151,7 +151,20 @@ impl Authorizer {
             }
         }
         if withdrawal == AccessWithdrawal::TenantDeleted {
+            self.end_subject_use(cx, name);
             self.revoke_future_dated(cx, name);
+        }
+    }
+
+    /// Ends the use of the tokens whose subject is a deleted tenant, whatever they cover.
+    fn end_subject_use(&self, cx: &mut Context<'_>, name: &str) {
+        let deleted =
+            cx.io.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
+        let subject = TokenName::new(name).with_issuer(&TokenName::no_issuer());
+        let at = u32::try_from(deleted).unwrap_or(u32::MAX);
+        let revocation = Revocation::with_duration(Revoked::Subject, subject, at, 0);
+        for conn in self.token_holders.find_by_revocation(&revocation) {
+            end_credential_use(cx, conn, &revocation);
         }
     }
 
@@ -166,8 +179,9 @@ impl Authorizer {
             .future_dated_at(deleted)
             .filter(|holder| holder.tenant().is_none());
         for Principal { grant, .. } in signed {
+            let mut names = grants::pattern_owners(grant).chain(grants::own_subject(grant));
             if let Some(id) = &grant.id
-                && grants::pattern_owners(grant).any(|owner| owner == name)
+                && names.any(|owner| owner == name)
             {
                 let id = grant
                     .subject
@@ -183,7 +197,7 @@ impl Authorizer {
     }
 }
 
-/// Ends a connection's use of a deleted credential.
+/// Ends a connection's use of a deleted credential, or of a deleted tenant's token.
 fn end_credential_use(cx: &mut Context<'_>, conn: ConnId, revocation: &Revocation) {
     match cx.conns.agent(conn) {
         Some(agent) if !agent.is_revoked_by(revocation) => {}

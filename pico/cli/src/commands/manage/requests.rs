@@ -141,10 +141,6 @@ pub(in crate::commands) fn warnings(response: &Value) -> impl Iterator<Item = &s
     response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-pub(super) fn has_warning(response: &Value, code: &str) -> bool {
-    response["warning_codes"].as_array().is_some_and(|codes| codes.iter().any(|own| own == code))
-}
-
 pub(in crate::commands) fn warn(warning: &str) {
     log::write_stderr(&format!("warning: {}", log::escape(warning)));
 }

@@ -2,14 +2,14 @@
 
 use super::output::{self, Row, format_time};
 use super::requests::{
-    ensure_tenant, get, get_if_exists, has_warning, replace_if_match, update, warn,
-    warn_if_unchanged,
+    ensure_tenant, get, get_if_exists, replace_if_match, update, warn, warn_if_unchanged,
 };
 use super::{
     adopt_flag, api_command, arg_value, command_group, flag_values, list_command, positional_arg,
     with_adopt,
 };
 use crate::commands::admin::Session;
+use crate::commands::revoke::wait_for_next_second;
 use crate::commands::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
@@ -86,14 +86,8 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "list" => return output::print_list::<Tenant>(session, "/tenants", &["metadata"], matches),
         "delete" => {
             confirm_deletion(name, matches)?;
-            let response =
-                output::delete_object(session, &target, &format!("the tenant {name}"), matches)?;
-            if !matches.get_flag("json") && !has_warning(&response, "tokens_remain") {
-                // Nodes have no list of signed tokens, so their warning can be missing.
-                log::write_stderr(&format!(
-                    "to revoke any admin tokens too, run: pico revoke subject {name}"
-                ));
-            }
+            output::delete_object(session, &target, &format!("the tenant {name}"), matches)?;
+            wait_for_next_second();
             return Ok(());
         }
         "create" if matches.get_flag("new") => replace_if_match(
@@ -217,7 +211,7 @@ const COUNT_MAX: usize = 1_000_000_000;
 
 const HELP: &str = "\
 A tenant owns the endpoints NAME and NAME-*. The limits on tunnels, requests and bandwidth apply to
-each node. Deleting a tenant also deletes its usage, so run pico usage first.
+each node. Deleting a tenant revokes its tokens and deletes its usage, so run pico usage first.
 
 Examples:
   pico tenant create acme --new --endpoints 10 --bandwidth 50Mbit --metadata plan=pro

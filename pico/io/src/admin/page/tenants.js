@@ -101,8 +101,8 @@ const toggleSuspension = ({ name, suspended, etag }) => confirmAction(suspended 
   () => send("PATCH", objectPath("tenants", name), { suspended: !suspended }, ifUnchanged({ etag })));
 
 const deleteTenant = ({ name, etag }) => confirmAction("Delete", `tenant ${name}`,
-  "This closes its tunnels, and deletes its credentials, rules, domains, ports, history and usage. "
-    + `Admin tokens stay valid until you run pico revoke subject ${name}. To undo the deletion, you need a backup.`,
+  "This closes its tunnels, revokes its tokens, and deletes its rules, domains, ports, history and usage. "
+    + "To undo the deletion, you need a backup.",
   async () => {
     const response = await remove(objectPath("tenants", name), { etag });
     location.assign(href("tenants"));
