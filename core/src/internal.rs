@@ -27,6 +27,7 @@ pub mod admin {
 
 /// The parts of an agent that only Pico's own driver supports.
 pub mod agent {
+    pub use crate::access::endpoints::digest::credentials_digest;
     pub use crate::access::private_link::PrivateLink;
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
     pub use crate::agent::header_rules::{HeaderRule, HeaderRules};
@@ -34,8 +35,10 @@ pub mod agent {
     pub use crate::agent::options::{ForwardedHost, ProxyProtocol};
     pub use crate::agent::settings::{UNIX_SCHEME, describe_unix_socket_fault, unix_socket_path};
     pub use crate::agent::status::{Outcomes, Status};
+    pub use crate::protocols::agent_run::AgentRun;
     pub use crate::protocols::protection::{
-        AccessReport, DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE, REMOTE_AGENT, REMOTE_AGENT_MESSAGE,
+        AccessReport, DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE, REMOTE_AGENT,
+        REMOTE_AGENT_MESSAGE, SUPERSEDED,
     };
 }
 

@@ -15,6 +15,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
 use crate::interface::host::Transport;
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::{valid_target, valid_value};
 use crate::protocols::protection::Declaration;
 use crate::protocols::rpc::Identity;
@@ -80,6 +81,10 @@ pub struct Options {
     /// have the same names by accident.
     #[doc(hidden)]
     pub machine: Option<u64>,
+    /// Identifies this run of an agent with one protected listener, which then yields to a newer
+    /// run with other credentials on the same machine. This needs `report_access`.
+    #[doc(hidden)]
+    pub run: Option<AgentRun>,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether logged paths include the query string, which can contain secrets.
@@ -125,6 +130,7 @@ impl Options {
             serves_while_stopping: false,
             prefer_protected_agents: false,
             machine: None,
+            run: None,
             worker: None,
             capture: None,
             socket_limit: usize::MAX,

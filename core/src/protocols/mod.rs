@@ -2,6 +2,7 @@
 //!
 //! A protocol knows nothing about endpoints, other connections or the cluster.
 
+pub(crate) mod agent_run;
 pub(crate) mod bearer;
 pub(crate) mod checked;
 pub(crate) mod client_hello;

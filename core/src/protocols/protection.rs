@@ -2,6 +2,7 @@
 
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::Fields;
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
@@ -107,6 +108,8 @@ pub(crate) struct SharingTerms {
     pub(crate) machine: Option<u64>,
     /// Whether the tunnel must stay on standby once a protected agent has displaced it.
     pub(crate) is_displacement_final: bool,
+    /// Identifies a protected agent that yields to a newer agent of its machine.
+    pub(crate) run: Option<AgentRun>,
 }
 
 impl SharingTerms {
@@ -115,6 +118,7 @@ impl SharingTerms {
         Self {
             machine: machine.and_then(|text| u64::from_str_radix(text, 16).ok()),
             is_displacement_final: fields.get(STANDBY_HEADER) == Some(b"final".as_slice()),
+            run: AgentRun::from_headers(fields),
         }
     }
 
@@ -124,6 +128,9 @@ impl SharingTerms {
         }
         if self.is_displacement_final {
             fields.push(STANDBY_HEADER.as_bytes(), b"final");
+        }
+        if let Some(run) = self.run {
+            run.write_header(fields);
         }
     }
 }
@@ -291,6 +298,8 @@ pub const REMOTE_AGENT_MESSAGE: &str = "the server has no authentication for age
     upstream.tls.client-ca, or on a trusted network set upstream.bind-addr";
 /// The code with which an agent gives up an open listener that a protected agent has displaced.
 pub const DISPLACED: &str = "displaced";
+/// The code with which a protected agent gives up a listener that a newer agent has displaced.
+pub const SUPERSEDED: &str = "superseded";
 /// The code with which an agent gives up a generated name that another machine serves.
 pub const NAME_IN_USE: &str = "name_in_use";
 /// A header in the handshakes of tunnels and links. Without it, agents of 0.1.6 would serve despite

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 pico_sim::once!(
     a_password_displaces_an_open_agent_on_another_node,
+    a_new_link_or_password_displaces_the_older_agent_of_the_machine,
     the_agent_reports_the_restrictions_of_the_server,
     a_guard_that_cannot_apply_is_a_usage_error,
 );
@@ -40,6 +41,31 @@ fn a_password_displaces_an_open_agent_on_another_node(on: &'static Runtime) {
     guarded.terminate();
     expect(&mut fallback, "shared", &json!(false));
     until("only the fallback to serve", || status(&far) == 200);
+}
+
+fn a_new_link_or_password_displaces_the_older_agent_of_the_machine(on: &'static Runtime) {
+    let near = node(on, "n1", &[]);
+    let far = node(on, "n2", &[&near]);
+    let service = Service::start("one");
+    let start = |server: &Server, flag: &str| {
+        let mut agent = agent(on, server, &["http", &service.target(), "--name=shop", flag]);
+        expect(&mut agent, "standby", &json!(false));
+        agent
+    };
+    let expect_displacement = |mut agent: Process| {
+        agent.wait_for("the displacement", |line| line.contains("superseded").then_some(()));
+    };
+    let first = start(&near, "--private");
+    let second = start(&near, "--private");
+    expect_displacement(first);
+    let third = start(&far, "--basic-auth=a:old");
+    expect_displacement(second);
+    let mut replica =
+        agent(on, &far, &["http", &service.target(), "--name=shop", "--basic-auth=a:old"]);
+    expect(&mut replica, "shared", &json!(true));
+    let _last = start(&near, "--basic-auth=a:new");
+    expect_displacement(third);
+    expect_displacement(replica);
 }
 
 fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {

@@ -187,6 +187,37 @@ fn filter_displaces_only_an_agent_that_states_no_restrictions() {
     }
 }
 
+/// Connects a protected agent with this machine, start, digest of credentials and digest of source.
+fn run(rig: &mut Rig, [machine, started, credentials, source]: [u8; 4]) -> Agent {
+    let run = format!("{machine:016x}.{started:016x}.{credentials:08x}.{source:08x}");
+    reporting(rig, "exclusive", ("X-Pico-Run", &run))
+}
+
+#[test]
+fn newer_run_displaces_only_an_agent_of_its_machine_with_other_credentials() {
+    for (newer, displaces) in
+        [([1, 6, 2, 2], true), ([2, 6, 2, 2], false), ([1, 6, 1, 2], false), ([1, 6, 2, 1], false)]
+    {
+        // The order of the starts counts, and not that of the registrations.
+        for (node, is_older_first) in [(0, true), (0, false), (1, true), (1, false)] {
+            let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
+            let early = is_older_first.then(|| run(&mut cluster.nodes[0], [1, 5, 1, 1]));
+            let mut new = run(&mut cluster.nodes[node], newer);
+            let mut old = early.unwrap_or_else(|| run(&mut cluster.nodes[0], [1, 5, 1, 1]));
+            cluster.pass(SECOND * 2);
+            new.pump(&mut cluster.nodes[node]);
+            assert!(!new.tunnel.take_access().unwrap().standby, "{newer:?}");
+            cluster.nodes[node].lose(new.at);
+            cluster.pass(SECOND * 2);
+            old.pump(&mut cluster.nodes[0]);
+            assert_eq!(old.tunnel.take_access().unwrap().standby, displaces, "{newer:?}");
+            cluster.nodes[0].ask(0, GET);
+            old.pump(&mut cluster.nodes[0]);
+            assert_eq!(old.called.is_empty(), displaces, "{newer:?}");
+        }
+    }
+}
+
 #[test]
 fn generated_name_belongs_to_its_first_machine() {
     for (machine, protection, is_shared) in [

@@ -59,6 +59,17 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
         .then(|| digest(&json!([singles, patterns, hosts])))
 }
 
+/// Returns a digest of the link, the passwords or the accounts that a rule requires, if any.
+pub fn credentials_digest(rule: &Rule) -> Option<String> {
+    let canonical = match &rule.authentication {
+        Authentication::Token | Authentication::Public => return None,
+        Authentication::Basic(users) => users.entries().collect(),
+        Authentication::Login(accounts) => json!(accounts.entries().collect::<BTreeSet<_>>()),
+        Authentication::Link(link) => json!(link.target()),
+    };
+    Some(digest(&canonical))
+}
+
 fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
     let Rule {
         endpoint,

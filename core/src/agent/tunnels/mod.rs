@@ -28,6 +28,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::AgentReport;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED, REMOTE_AGENT};
 use crate::protocols::tunnel::Refusal;
@@ -71,6 +72,7 @@ pub(super) struct Tunnels {
     serves_while_stopping: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
+    run: Option<AgentRun>,
     has_displaced_listener: bool,
     /// The number of listeners that have not been stopped or rejected.
     active_listeners: usize,
@@ -106,6 +108,7 @@ impl Tunnels {
             serves_while_stopping: options.serves_while_stopping,
             prefer_protected_agents: options.prefer_protected_agents,
             machine: options.machine,
+            run: options.run,
             has_displaced_listener: false,
             active_listeners: 0,
             ever_online: false,

@@ -2,11 +2,11 @@
 
 use super::redundancy::ListenerState;
 use super::{RegistrationId, Tunnels};
-use crate::agent::io::Io;
+use crate::agent::io::{Io, Timer};
 use crate::basics::id::ConnId;
 use crate::interface::log_event::LogEvent;
 use crate::protocols::protection::{
-    AccessReport, DISPLACED, NAME_IN_USE, Protection, SharingTerms,
+    AccessReport, DISPLACED, NAME_IN_USE, Protection, SUPERSEDED, SharingTerms,
 };
 
 /// How a listener started, according to its first access report.
@@ -24,7 +24,7 @@ impl Tunnels {
         let protection = group.access.protection(self.prefer_protected_agents);
         let yields = protection < Protection::Password;
         let is_displacement_final = yields && group.role != Some(Role::Fallback);
-        SharingTerms { machine: self.machine, is_displacement_final }
+        SharingTerms { machine: self.machine, is_displacement_final, run: self.run }
     }
 
     /// Returns whether a listener was displaced. The agent must then keep running, because a
@@ -55,11 +55,18 @@ impl Tunnels {
         }
         group.access.active_since = (!standby).then_some(active_since);
         group.access.on_access_report(conn, report);
-        if is_current && standby && !name_in_use && self.sharing_terms(at).is_displacement_final {
+        // A protected agent yields only to a newer run.
+        let is_superseded = self.run.is_some();
+        let is_final = is_superseded || self.sharing_terms(at).is_displacement_final;
+        if is_current && standby && !name_in_use && is_final {
             self.has_displaced_listener = true;
             self.group_mut(at).access.is_displaced = true;
             self.report_access_change(io, at);
-            self.give_up(io, at, DISPLACED);
+            self.give_up(io, at, if is_superseded { SUPERSEDED } else { DISPLACED });
+            // The old link or password must not keep a WebSocket open.
+            if is_superseded {
+                io.timers.schedule(Timer::GracePeriod(Some(at.listener)), Some(io.now()));
+            }
         }
     }
 

@@ -249,6 +249,9 @@ impl ControlPlane {
             DirectoryEntry::NameClaim(claim, is_set) => {
                 self.update_routing(|routing, cx| routing.on_peer_claim(cx, node, claim, is_set));
             }
+            DirectoryEntry::NewestRun(name, run, is_set) => {
+                self.update_routing(|routing, cx| routing.on_peer_run(cx, node, name, run, is_set));
+            }
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }

@@ -8,6 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::cluster::records::Summary;
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{Declaration, Protection};
 use crate::routing::{AgentDistance, Protocol, RouteKey, ShortKey};
 
@@ -30,6 +31,9 @@ pub enum DirectoryEntry {
     PlainName(Arc<str>, String, bool),
     /// A machine serves a generated name through this node (`spec/precedence.md`).
     NameClaim(NameClaim, bool),
+    /// This run is the newest of its machine among the node's tunnels for the routing key with this
+    /// digest (`spec/precedence.md`).
+    NewestRun(u128, AgentRun, bool),
     /// The state of the node's records (`spec/records.md`).
     Records(Summary, bool),
     /// The node enforces managed objects (`spec/objects.md`).
@@ -106,6 +110,9 @@ impl DirectoryEntry {
                 let text = format!("{:032x}.{:016x}", claim.name, claim.machine);
                 (name(&[CLAIM_PREFIX, &text]), is_set.into())
             }
+            Self::NewestRun(digest, run, is_set) => {
+                (name(&[RUN_PREFIX, &format!("{digest:032x}.{run}")]), is_set.into())
+            }
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
             Self::Disk(disk, is_set) => (name(&[DISK_PREFIX, &disk.to_string()]), is_set.into()),
         };
@@ -147,6 +154,10 @@ impl DirectoryEntry {
             Self::NameClaim(NameClaim { name, machine }, weight > 0)
         } else if let Some(disk) = name.strip_prefix(DISK_PREFIX) {
             Self::Disk(DiskId::parse(disk)?, weight > 0)
+        } else if let Some(rest) = name.strip_prefix(RUN_PREFIX) {
+            let (digest, run) = rest.split_once('.')?;
+            let digest = u128::from_str_radix(digest, 16).ok().filter(|_| digest.len() == 32)?;
+            Self::NewestRun(digest, AgentRun::parse(run)?, weight > 0)
         } else if name == BOOTSTRAP_KEY {
             Self::Bootstrap(index.and_then(|at| STAGES.get(at).copied()))
         } else if name == OBJECT_SUPPORT_KEY {
@@ -171,6 +182,7 @@ const PROTECTION_PREFIX: &str = "~pw.";
 const DECLARATION_PREFIX: &str = "~to.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
+const RUN_PREFIX: &str = "~run.";
 const RECORDS_PREFIX: &str = "~records.";
 const DISK_PREFIX: &str = "~disk.";
 const OBJECT_SUPPORT_KEY: &str = "~objects.1";

@@ -3,13 +3,14 @@
 use super::daemon;
 use aws_lc_rs::digest::{SHA256, digest};
 use pico_core::auth::EndpointPattern;
-use pico_core::internal::agent::unix_socket_path;
+use pico_core::internal::agent::{AgentRun, credentials_digest, unix_socket_path};
 use pico_core::routing::EndpointId;
 use pico_io::auth::token;
-use pico_io::config::Folder;
+use pico_io::config::{Agent, Folder};
 use pico_io::driver::process;
 use pico_io::parse::address::{format_host_port, parse_service};
 use pico_io::parse::file_name::expand_home;
+use pico_io::sys::clock::Clock;
 use serde_json::Value;
 use std::net::IpAddr;
 use std::{env, fs, io};
@@ -62,6 +63,22 @@ pub(super) fn machine_id() -> u64 {
     let system_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let host_name = process::host_name().unwrap_or_default();
     short_hash(&format!("pico machine\n{host_name}\n{system_id}"))
+}
+
+/// Identifies this run of an agent, if its only listener requires credentials.
+pub(super) fn describe_run(agent: &Agent) -> Option<AgentRun> {
+    let rule = agent.options.listeners.first()?.rule.as_ref()?;
+    // Nodes publish these digests, so they are short, and salted with a value that no node receives.
+    let salt = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let digest = |text: &str| {
+        let [a, b, c, d, ..] = short_hash(&format!("pico run\n{salt}\n{text}")).to_be_bytes();
+        u32::from_be_bytes([a, b, c, d])
+    };
+    let credentials = digest(&credentials_digest(rule)?);
+    let file = agent.users_file().and_then(|path| fs::canonicalize(path).ok());
+    let source = file.map_or(credentials, |path| digest(&path.to_string_lossy()));
+    let started = Clock::milliseconds_since_1970();
+    Some(AgentRun { machine: machine_id(), started, credentials, source })
 }
 
 /// Encodes a resolved name together with the token's user, for [`pinned`].

@@ -288,6 +288,7 @@ pub(super) fn run<P: Platform>(
             (!matches.contains_id(ENDPOINT_ARG)).then(endpoint_name::machine_id);
     }
     if let (HTTP, CommandForm::Short) = (name, form) {
+        agent.options.run = endpoint_name::describe_run(&agent);
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
     let has_port_flag = public_port::is_requested(matches);

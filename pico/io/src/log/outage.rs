@@ -5,7 +5,7 @@ use super::tls::missing_alt_name;
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::agent::describe_unix_socket_fault;
-use pico_core::internal::agent::{DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE};
+use pico_core::internal::agent::{DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE, SUPERSEDED};
 use pico_core::internal::agent::{REMOTE_AGENT, REMOTE_AGENT_MESSAGE};
 use pico_core::internal::tcp;
 use pico_core::log_event::{DisconnectReason, ProxyError, TlsError};
@@ -134,6 +134,7 @@ pub fn describe_rejection(status: u16, code: &str, endpoint: &str) -> String {
         () if code == tcp::UNSUPPORTED_ERROR_CODE => format!(": {TCP_UNSUPPORTED_MESSAGE}"),
         () if code == REMOTE_AGENT => format!(": {REMOTE_AGENT_MESSAGE}"),
         () if code == DISPLACED => format!(": {DISPLACED_MESSAGE}"),
+        () if code == SUPERSEDED => format!(": {SUPERSEDED_MESSAGE}"),
         () if code == NAME_IN_USE => format!(": {NAME_IN_USE_MESSAGE}"),
         () if code == LOGIN_UNSUPPORTED => format!(": {LOGIN_UNSUPPORTED_MESSAGE}"),
         () => String::new(),
@@ -174,6 +175,8 @@ const TLS_PORT_HINT: &str = ": if this port uses TLS, connect.url must start wit
 const PROXY_PORT_HINT: &str = ": this is the proxy port; set connect.url to the upstream port";
 const DISPLACED_MESSAGE: &str = "a better protected agent has taken over this name; this agent \
     stays disconnected until you restart it";
+const SUPERSEDED_MESSAGE: &str = "displaced by a newer pico http on this machine, which has another \
+    link, password or login; this agent stays disconnected until you restart it";
 const NAME_IN_USE_MESSAGE: &str = "another machine serves this generated name; pass --name with \
     another name, or with this one to share the traffic";
 const LOGIN_UNSUPPORTED_MESSAGE: &str = "the server offers no browser login, which --allow \

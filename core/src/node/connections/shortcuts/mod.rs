@@ -75,6 +75,9 @@ pub(in crate::node) fn splice_headers(
     if let Some(declaration) = origin.audience {
         declaration.write_headers(&mut headers, true);
     }
+    if let Some(run) = origin.sharing.run {
+        run.write_header(&mut headers);
+    }
     headers.push(AGENT_ADDRESS_HEADER.as_bytes(), address.to_string().as_bytes());
     if let Some(token) = token {
         headers.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());

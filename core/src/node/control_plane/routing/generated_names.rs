@@ -69,7 +69,7 @@ impl GeneratedNames {
 }
 
 /// Shortens a key, so that a directory entry has room for the machine too.
-fn digest(key: &RouteKey) -> u128 {
+pub(super) fn digest(key: &RouteKey) -> u128 {
     let hash = Blake2s256::digest(key.encode().as_str());
     hash.iter().take(16).fold(0, |number, byte| number << 8 | u128::from(*byte))
 }

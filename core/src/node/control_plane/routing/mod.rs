@@ -11,6 +11,7 @@ mod balance;
 mod generated_names;
 mod health;
 mod move_retries;
+mod newest_runs;
 mod pending_calls;
 mod precedence;
 mod suspicions;
@@ -33,6 +34,7 @@ use crate::node::message::{AgentDeclaration, PendingCall, ToWorker};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
 use crate::node::model::snapshot::Snapshot;
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{AccessReport, Declaration, Protection};
 use crate::routing::{
     PeerHealth, Peers, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target,
@@ -218,6 +220,20 @@ impl Routing {
         is_set: bool,
     ) {
         if let Some(key) = self.precedence.on_peer_claim(node, claim, is_set) {
+            self.review_precedence(cx, &key);
+        }
+    }
+
+    /// Handles a change of the newest run of a machine on another node.
+    pub(super) fn on_peer_run(
+        &mut self,
+        cx: &Context<'_>,
+        node: InstanceId,
+        name: u128,
+        run: AgentRun,
+        is_set: bool,
+    ) {
+        if let Some(key) = self.precedence.newest_runs.update_peer(node, name, run, is_set) {
             self.review_precedence(cx, &key);
         }
     }

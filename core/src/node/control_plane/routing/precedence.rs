@@ -2,6 +2,7 @@
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::generated_names::GeneratedNames;
+use super::newest_runs::NewestRuns;
 use super::{Action, Actions};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -10,6 +11,7 @@ use crate::node::api::audience::Agents;
 use crate::node::api::node_view::AgentProtection;
 use crate::node::message::{AgentDeclaration, ToWorker};
 use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{
     AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
 };
@@ -34,6 +36,7 @@ pub(super) struct Precedence {
     /// The local tunnels that stay on standby until they close.
     displaced: BTreeSet<Target>,
     generated_names: GeneratedNames,
+    pub(super) newest_runs: NewestRuns,
 }
 
 /// The role of a target in the routes.
@@ -52,6 +55,8 @@ enum StandbyCause {
     NameInUse,
     /// Another agent is better protected, or has been.
     LessProtected,
+    /// A newer agent of the same machine has other credentials.
+    Superseded,
     /// The target would refuse the calls that another agent is declared to serve.
     Undeclared,
 }
@@ -168,6 +173,9 @@ impl Precedence {
             targets.iter().filter_map(|(target, _)| self.machine(*target)).collect();
         let claims = self.generated_names.update_local(key, &machines);
         let mut changes: Vec<_> = claims.into_iter().map(Change::Advertise).collect();
+        let runs: Vec<_> = targets.iter().filter_map(|(target, _)| self.run(*target)).collect();
+        let newest = self.newest_runs.update_local(key, &runs);
+        changes.extend(newest.into_iter().map(Change::Advertise));
         let upstreams = targets.iter().filter(|(_, role)| matches!(role, RouteRole::Upstream(_)));
         let upstreams: Vec<_> = upstreams.map(|(target, _)| *target).collect();
         let levels = upstreams.iter().map(|target| self.protection(key, *target));
@@ -364,6 +372,10 @@ impl Precedence {
         self.tunnels.get(&target)?.0.sharing.machine
     }
 
+    fn run(&self, target: Target) -> Option<AgentRun> {
+        self.tunnels.get(&target)?.0.sharing.run
+    }
+
     /// Returns whether a tunnel has a generated name that another machine holds.
     fn is_name_in_use(&self, key: &RouteKey, target: Target) -> bool {
         self.machine(target).is_some_and(|machine| !self.generated_names.is_holder(key, machine))
@@ -385,6 +397,12 @@ impl Precedence {
                 self.displaced.insert(target);
             }
             return Some(StandbyCause::NameInUse);
+        }
+        if let Some(run) = self.run(target)
+            && (self.displaced.contains(&target) || self.newest_runs.is_superseded(key, run))
+        {
+            self.displaced.insert(target);
+            return Some(StandbyCause::Superseded);
         }
         let yields = self.protection(key, target).yields_to(best);
         if yields && let Some((agent, report)) = self.tunnels.get_mut(&target) {
@@ -416,7 +434,7 @@ impl Precedence {
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
     fn is_replica(&self, key: &RouteKey, target: Target, routes: &Routes) -> bool {
         let Some((this, _)) = self.tunnels.get(&target) else { return false };
-        if this.sharing.machine.is_some() {
+        if this.sharing.machine.is_some() || this.sharing.run.is_some() {
             return false;
         }
         let others = routes.upstreams(key).iter().filter(|upstream| upstream.place != target);

@@ -30,7 +30,7 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
             "nobody while another agent serves this name; then this one takes over for {clients}"
         );
     } else if access.standby {
-        return "nobody: a better protected agent, or another machine, has taken this name".into();
+        return "nobody: another agent has taken this name".into();
     }
     let clients = describe_clients(service, access);
     let is_served = !access.restrictions.contains(&Restriction::Blocked);

@@ -13,7 +13,7 @@ use pico_core::internal::passwords::add_user;
 use pico_core::internal::rules::{KEYS, Key, RuleKeys, clean_user};
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The `access` keys of one service.
@@ -44,6 +44,11 @@ impl Agent {
             Some(key) => key.set(&mut self.defaults.access.keys, text),
             None => self.defaults.access.set(key, text),
         })
+    }
+
+    /// Returns the users file of the listener that the command line has set, if it has one.
+    pub fn users_file(&self) -> Option<&Path> {
+        self.defaults.access.users_file.as_deref()
     }
 
     /// Like [`Self::compile_rule`], for an HTTP listener.
