@@ -42,7 +42,22 @@ static_resources:
                   request_headers_to_add:
                     - header: { key: x-forwarded-for, value: "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%" }
                       append_action: OVERWRITE_IF_EXISTS_OR_ADD
-                  request_headers_to_remove: [x-forwarded-host, x-forwarded-port, x-forwarded-user]
+                  request_headers_to_remove:
+                    - x-forwarded-host
+                    - x-forwarded-port
+                    - x-forwarded-prefix
+                    - x-forwarded-protocol
+                    - x-forwarded-scheme
+                    - x-forwarded-server
+                    - x-forwarded-ssl
+                    - x-forwarded-uri
+                    - x-forwarded-user
+                    - x-forwarded-email
+                    - x-forwarded-groups
+                    - x-forwarded-preferred-username
+                    - x-forwarded-client-cert
+                    - client-cert
+                    - client-cert-chain
                   virtual_hosts:
                     - name: agents
                       domains: [tunnel.example.com]

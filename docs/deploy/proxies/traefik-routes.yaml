@@ -36,11 +36,24 @@ http:
       tls: {}
 
   middlewares:
-    # Clients can forge X-Forwarded-* headers. Traefik overwrites the standard ones. List here any
-    # others that your services trust, so that Traefik removes them.
+    # Clients can forge X-Forwarded-* headers. Traefik overwrites the standard ones, and removes
+    # those in this list.
     only-what-is-seen:
       headers:
-        customRequestHeaders: { X-Forwarded-User: "" }
+        customRequestHeaders:
+          X-Forwarded-Prefix: ""
+          X-Forwarded-Protocol: ""
+          X-Forwarded-Scheme: ""
+          X-Forwarded-Server: ""
+          X-Forwarded-Ssl: ""
+          X-Forwarded-Uri: ""
+          X-Forwarded-User: ""
+          X-Forwarded-Email: ""
+          X-Forwarded-Groups: ""
+          X-Forwarded-Preferred-Username: ""
+          X-Forwarded-Client-Cert: ""
+          Client-Cert: ""
+          Client-Cert-Chain: ""
     # Retry on the other node if the connection fails.
     other-node:
       retry:
