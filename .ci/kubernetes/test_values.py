@@ -189,6 +189,35 @@ class Values(unittest.TestCase):
         self.assertEqual(ports(proxy), sorted([*others, "5432/TCP", "51820/UDP"]))
         self.assertEqual(ports(proxy, "--set=server.service.fixedPorts=false"), sorted(others))
 
+    def test_a_published_service_preserves_the_addresses_of_clients(self) -> None:
+        for kind, given, expected in [
+            ("ClusterIP", "", None),
+            ("LoadBalancer", "", "Local"),
+            ("NodePort", "", "Local"),
+            ("NodePort", "Cluster", "Cluster"),
+        ]:
+            with self.subTest(kind=kind, given=given):
+                service = {"type": kind, "externalTrafficPolicy": given}
+                objects = render({"server": {"service": service, "secrets": {"tokens": "tokens"}}})
+                spec = objects["Service/pico"]["spec"]
+                self.assertEqual(spec.get("externalTrafficPolicy"), expected)
+
+    def test_other_pods_read_the_status_only_if_the_configuration_allows_it(self) -> None:
+        configs: list[tuple[Object, bool]] = [
+            ({}, True),
+            ({"admin": None}, True),
+            ({"admin": {"endpoint-metrics": 10}}, True),
+            ({"admin": {"bind-addr": ":8003"}}, False),
+            ({"admin": {"remote-status": True}}, False),
+            ({"admin.remote-status": True}, False),
+        ]
+        for config, is_closed in configs:
+            with self.subTest(config=config):
+                server = render({"server": {"config": config}})["Deployment/pico-server"]
+                [container] = server["spec"]["template"]["spec"]["containers"]
+                variable = {"name": "PICO_ADMIN_REMOTE_STATUS", "value": "false"}
+                self.assertEqual(variable in container["env"], is_closed)
+
     def test_port_53_is_closed_with_a_dns_command(self) -> None:
         self.assertEqual(
             ports({}, *PUBLIC, "--set=server.config.acme.dns.command=/hook"), ["443/TCP", "80/TCP"]

@@ -56,8 +56,7 @@ server:
     # LoadBalancer and NodePort require secrets.tokens or tokenRules.upstream.
     type: ClusterIP
     annotations: {}
-    # The default is Local for a LoadBalancer, and Cluster for a NodePort. Cluster replaces the
-    # addresses of clients, which defeats allowlists, denylists and per-address quotas.
+    # The default is Local, which preserves the addresses of clients for allowlists and quotas.
     externalTrafficPolicy: ""
     # Selects the implementation of a LoadBalancer. It cannot change after the installation.
     loadBalancerClass: ""

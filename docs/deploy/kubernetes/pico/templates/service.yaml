@@ -21,14 +21,12 @@ metadata:
   {{- end }}
 spec:
   type: {{ $service.type }}
-  {{- if eq (toString $service.type) "LoadBalancer" }}
+  {{- if has (toString $service.type) (list "LoadBalancer" "NodePort") }}
   # With Cluster, kube-proxy would replace the addresses of clients.
   externalTrafficPolicy: {{ $service.externalTrafficPolicy | default "Local" }}
-  {{- with $service.loadBalancerClass }}
-  loadBalancerClass: {{ . }}
   {{- end }}
-  {{- else if and (eq (toString $service.type) "NodePort") $service.externalTrafficPolicy }}
-  externalTrafficPolicy: {{ $service.externalTrafficPolicy }}
+  {{- if and (eq (toString $service.type) "LoadBalancer") $service.loadBalancerClass }}
+  loadBalancerClass: {{ $service.loadBalancerClass }}
   {{- end }}
   selector: {{- include "pico.labels" $it | nindent 4 }}
   ports: {{- include "pico.servicePorts" . | trim | nindent 4 }}
