@@ -4,6 +4,7 @@ use super::admin_request::{IncomingRequest, NextStep};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{Event, Port};
@@ -13,6 +14,11 @@ use crate::node::connections::connection::{Action, Connection, Inactivity, Role,
 use crate::node::model::status::Renderer;
 use crate::protocols::http1::server as http1;
 use crate::proxy::local_response::{self, Reply};
+use core::net::{Ipv4Addr, Ipv6Addr};
+
+const REMOTE_MESSAGE: &str = "other machines can read only /health, /ready and /metrics: connect \
+    from the node's machine, as with kubectl port-forward, or set admin.auth.keys-file or \
+    admin.remote-status";
 
 /// An HTTP/1 connection to the admin port.
 #[derive(Debug)]

@@ -85,6 +85,9 @@ pub struct NodeConfig {
     /// trailing dots. The default is an empty list, which prevents DNS rebinding. `None` accepts
     /// every name.
     pub admin_hosts: Option<Vec<String>>,
+    /// Whether other machines can read more than the probes and the metrics from an admin port that
+    /// requires no token. The default is `true`.
+    pub remote_status: bool,
 
     /// The public URL of endpoints, such as `https://*.example.com`. The node sends it to agents.
     pub public_url: Option<PublicUrl>,
@@ -258,6 +261,7 @@ impl NodeConfig {
             rules: Arc::default(),
             quotas: Quotas::default(),
             admin_hosts: Some(Vec::new()),
+            remote_status: true,
             public_url: None,
             https_port: None,
             agents_on_proxy_port: false,

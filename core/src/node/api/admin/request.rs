@@ -10,6 +10,7 @@ use crate::cluster::api::management::Warnings;
 use crate::cluster::management::Registry;
 use crate::node::api::cluster_query::Job;
 use crate::node::api::management::Command;
+use crate::node::model::status::Query;
 use crate::node::model::status::report::StatusReport;
 use crate::proxy::local_response::Reply;
 
@@ -55,6 +56,12 @@ pub enum Operation {
     RenewCertificate(String),
     /// Read or change managed objects.
     Manage(Box<Command>),
+}
+
+impl Operation {
+    pub(in crate::node) fn is_metrics(&self) -> bool {
+        matches!(self, Self::Query(Job::Status(status), _) if status.query == Query::Metrics)
+    }
 }
 
 /// The control plane's response to a [`Request`].

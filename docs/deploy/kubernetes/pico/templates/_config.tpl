@@ -3,6 +3,14 @@
 {{- if or .Values.server.domain (.Values.server.storage | default dict).enabled }}true{{ end }}
 {{- end }}
 
+{{/* Nonempty if server.config decides who can read the status. */}}
+{{- define "pico.hasOwnAdminAccess" -}}
+{{- $given := .Values.server.config | default dict }}
+{{- range list "bind-addr" "remote-status" }}
+{{- if or (hasKey ($given.admin | default dict) .) (hasKey $given (printf "admin.%s" .)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The nodes' configuration file. With server.domain, it has the keys that `pico init` writes. */}}
 {{- define "pico.serverConfig" -}}
 {{- $server := .Values.server }}

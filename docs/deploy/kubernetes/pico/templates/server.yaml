@@ -95,6 +95,10 @@ spec:
           env:
             - name: PICO_CLUSTER_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            {{- if not (include "pico.hasOwnAdminAccess" .) }}
+            # The admin port is open for the probes and Prometheus, which need no status.
+            - { name: PICO_ADMIN_REMOTE_STATUS, value: "false" }
+            {{- end }}
           ports:
             - { name: clients, containerPort: 8001 }
             - { name: agents, containerPort: 8002 }

@@ -390,6 +390,12 @@ const ADMIN: &[Key<Server>] = &[
                 if is_off { 0 } else { parse_count(text, 10_000).map_err(add_off_to_error)? };
             Ok(())
         }),
+    key("admin.remote-status", "true|false", "true")
+        .help(
+            "Let other machines read the status and the objects if the admin port requires no \
+               token. If false, they get only /health, /ready and /metrics",
+        )
+        .set(|s, text| flag(text).map(|on| s.node.remote_status = on)),
     key("admin.allowed-hosts", "NAME...!", "")
         .help(
             "Host name that the admin port accepts besides IP addresses and localhost. If not \
