@@ -129,6 +129,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             format!("signed a token instead of creating a credential: {why}")
         }
     };
+    pico_io::sys::private::restrict_stdout();
     log::write_stdout(&invite.encode().map_err(Refusal)?)?;
     let profile = &invite.profile;
     let mut notes = vec![

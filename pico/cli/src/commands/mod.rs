@@ -139,6 +139,7 @@ fn dispatch<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("cert", matches)) => cert::run::<P>(matches),
         Some(("config", matches)) => config::run(matches),
         Some(("keygen", _)) => {
+            pico_io::sys::private::restrict_stdout();
             Ok(log::write_stdout(&Key::new(process::random_bytes()?).reveal()).map(|_| ())?)
         }
         Some(("token", matches)) => token::run::<P>(matches),

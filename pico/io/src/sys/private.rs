@@ -25,6 +25,22 @@ pub fn replace(
         .inspect_err(|_| _ = fs::remove_file(temporary))
 }
 
+/// Makes standard output private before a command prints a secret, if it is an empty file that all
+/// users can access, as a shell creates it for `>`. Other permissions were chosen deliberately.
+pub fn restrict_stdout() {
+    #[cfg(unix)]
+    {
+        use rustix::fs::{FileType, Mode, fchmod, fstat};
+        let Ok(status) = fstat(io::stdout()) else { return };
+        let mode = Mode::from_raw_mode(status.st_mode);
+        let is_file = FileType::from_raw_mode(status.st_mode) == FileType::RegularFile;
+        if is_file && status.st_size == 0 && mode.intersects(Mode::RWXO) {
+            // This fails for another user's file, and on file systems without permissions.
+            let _ = fchmod(io::stdout(), mode & Mode::RWXU);
+        }
+    }
+}
+
 #[cfg(unix)]
 mod system {
     use std::fs::{self, DirBuilder, File};

@@ -56,6 +56,7 @@ pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
             let why = "a backup contains private keys; name a file, or redirect the output";
             return Err(Refusal(why.into()).into());
         }
+        pico_io::sys::private::restrict_stdout();
         warnings(&export(session, &mut io::stdout(), RequiredVersions::new())?).for_each(warn);
         return Ok(());
     };

@@ -118,6 +118,7 @@ fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(
     } else {
         token
     };
+    pico_io::sys::private::restrict_stdout();
     output::print(matches, &response, &text)?;
     let id = escape(&credential.id);
     log::write_stderr(&format!("created the credential {id}; its token cannot be shown again"));
@@ -181,7 +182,7 @@ With the scope connect, a token reaches a private endpoint only if --endpoint na
 or if the endpoint's agent has the same token.
 
 Examples:
-  (umask 077; pico credential create acme --endpoint acme-api > acme.token)
+  pico credential create acme --endpoint acme-api > acme.token
   pico credential create acme --scope manage --invite
   pico credential set acme 7f3a9c2e51d04b68 --lifetime 30d
   pico credential delete acme 7f3a9c2e51d04b68";

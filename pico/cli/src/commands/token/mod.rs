@@ -130,6 +130,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
         let why = "too many endpoints to fit in a token; use a pattern such as 'team-*'";
         return Err(Refusal(why.into()).into());
     }
+    pico_io::sys::private::restrict_stdout();
     log::write_stdout(&token)?;
     Ok(())
 }
@@ -188,9 +189,9 @@ tokens and keys secret: anyone with a token has the access that it grants, and a
 can create any token.
 
 Examples:
-  (umask 077; pico keygen > tokens.keys)
+  pico keygen > tokens.keys
   pico server --upstream.auth.keys-file tokens.keys
-  (umask 077; pico token create my-endpoint 'team-*' --keys-file tokens.keys > agent.token)
+  pico token create my-endpoint 'team-*' --keys-file tokens.keys > agent.token
   pico agent http my-endpoint 3000 --public --connect.token-file agent.token
   pico token create my-endpoint --port proxy --lifetime 8h --subject anna --keys-file tokens.keys
   pico token show agent.token --keys-file tokens.keys
