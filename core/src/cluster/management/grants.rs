@@ -191,6 +191,14 @@ pub(crate) fn restrict_principal(
         let is_deleted = registry.deleted_credentials.get(&key).is_some();
         return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(holder) };
     }
+    // The admin token of an invite has the subject and the ID of the invite's credential.
+    if port == Port::Admin
+        && let Some(id) = &grant.id
+        && let key = credential_prefix(&grant.name) + id.split_issuer().0
+        && registry.deleted_credentials.get(&key).is_some()
+    {
+        return Err(Reason::Unauthenticated);
+    }
     let issued = earliest_issue_time(grant.issued, now);
     let predates_deletion = |name: &str| {
         let tenant = registry.tenants.get(name);

@@ -104,6 +104,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let origin = match create_credential::<P>(&node, name, matches) {
         Ok((id, token, ports)) => {
             invite.profile.token = Some(token);
+            if matches.get_flag(ADMIN) {
+                // With the same ID, the admin token ends when the credential is deleted or revoked.
+                let claims = json!({ "aud": audience(ADMIN), "sub": name, "jti": id });
+                invite.profile.admin_token = Some(issue_token(&key(ADMIN)?, claims, lifetime)?);
+            }
             let ports =
                 ports.map(|ports| format!(", who has the public ports {}", log::escape(&ports)));
             format!("created the credential {id} of the tenant {name}{}", ports.unwrap_or_default())

@@ -20,6 +20,7 @@ pico_sim::once!(
     error_of_the_node_does_not_lead_to_a_signed_token,
     only_the_operator_and_admins_see_the_status,
     deleted_user_loses_admin_access_until_invited_again,
+    admin_access_ends_with_the_credential_of_its_invite,
     found_configuration_selects_an_admin_port_only_on_this_machine,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
 );
@@ -257,6 +258,21 @@ fn deleted_user_loses_admin_access_until_invited_again(on: &'static Runtime) {
     assert!(run.code == Some(1) && run.err.contains("unauthenticated"), "{run:?}");
     laptop.log_in(&host, "ops --admin");
     laptop.run("backup second.backup").ok();
+}
+
+fn admin_access_ends_with_the_credential_of_its_invite(on: &'static Runtime) {
+    let [host, laptop, desktop] =
+        ["ends-host", "ends-laptop", "ends-desktop"].map(|name| Machine::new(on, name));
+    let _server = host.serve("localhost", "state-dir: state");
+    laptop.log_in(&host, "ops --admin");
+    let list: serde_json::Value =
+        serde_json::from_str(&host.run("credential list ops --json").ok()).unwrap();
+    let id = list["credentials"][0]["id"].as_str().unwrap();
+    desktop.log_in(&host, "ops --admin");
+    laptop.run("status nodes").ok();
+    host.run(&format!("credential delete ops {id}")).ok();
+    assert_eq!(laptop.run("status nodes").code, Some(1));
+    desktop.run("status nodes").ok();
 }
 
 fn found_configuration_selects_an_admin_port_only_on_this_machine(on: &'static Runtime) {

@@ -15,8 +15,10 @@ use crate::routing::PlainNames as _;
 
 /// The description of a credential from `pico invite`.
 pub const INVITE_DESCRIPTION: &str = "pico invite";
-/// The description if the invite also has an admin token, of which nodes have no other record.
-pub const ADMIN_INVITE_DESCRIPTION: &str = "pico invite --admin";
+/// The description if the invite also has an admin token, whose ID is that of the credential.
+pub const ADMIN_INVITE_DESCRIPTION: &str = "pico invite with admin access";
+/// The description up to version 0.1.6, whose admin tokens have an ID that no node has recorded.
+const UNLINKED_INVITE_DESCRIPTION: &str = "pico invite --admin";
 
 /// Warns about the access that the holder of a revoked token or subject may still have.
 pub(in crate::node) fn after_revocation(
@@ -209,7 +211,7 @@ fn admin_token_warning(
     revocations: &Index,
     now: u64,
 ) -> Option<String> {
-    let has_token = entry.object.as_ref()?.description == ADMIN_INVITE_DESCRIPTION;
+    let has_token = entry.object.as_ref()?.description == UNLINKED_INVITE_DESCRIPTION;
     (has_token && !is_subject_revoked(tenant, entry.created, revocations, now)).then(|| {
         format!(
             "this credential's invite also has an admin token, which stays valid unless you revoke \

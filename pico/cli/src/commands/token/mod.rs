@@ -155,7 +155,10 @@ pub(super) fn issue_token(key: &Key, mut claims: Value, lifetime: Duration) -> i
     let now = Clock::unix_now();
     claims["iat"] = json!(now);
     claims["exp"] = json!(now + lifetime.as_secs());
-    claims["jti"] = json!(HEXLOWER.encode(process::random_bytes()?.get(..16).unwrap_or_default()));
+    if claims["jti"].is_null() {
+        let random = process::random_bytes()?;
+        claims["jti"] = json!(HEXLOWER.encode(random.get(..16).unwrap_or_default()));
+    }
     token::sign(key, &claims).map_err(io::Error::other)
 }
 
