@@ -322,6 +322,75 @@ fn revocations_apply_to_credentials() {
     }
 }
 
+/// Returns the token and the path of a credential that the holder of `parent` creates.
+fn create_child(rig: &mut Rig, parent: &str) -> (String, String) {
+    let (_, new) = call_as(rig, parent, "POST /tenants/acme/credentials", r#"{"scope": "manage"}"#);
+    let path = format!("/tenants/acme/credentials/{}", new["id"].as_str().unwrap());
+    (new["token"].as_str().unwrap().into(), path)
+}
+
+#[test]
+fn revoking_a_credential_that_cannot_create_others_revokes_nothing_else() {
+    let rig = &mut node(0, &ALL);
+    let (first, first_path) = create(rig, r#"{"scope": "manage"}"#);
+    let (_, job) = call_as(rig, &first, "POST /tenants/acme/credentials", "{}");
+    let (second, second_path) = create_child(rig, &first);
+    let (third, _) = create_child(rig, &second);
+    for path in [first_path, second_path] {
+        ok(rig, &format!("DELETE {path}"), "");
+    }
+    ok(rig, &format!("POST /revocations?token={}", job["id"].as_str().unwrap()), "");
+    assert_eq!(register(rig, "acme", &third), 101);
+}
+
+#[test]
+fn revoking_a_credential_revokes_its_descendants_even_if_their_creators_are_deleted() {
+    for issuer in ["", "&issuer=pico-credential"] {
+        for deletes in 0..8 {
+            let rig = &mut node(0, &ALL);
+            let (invite, invite_path) = create(rig, r#"{"scope": "manage"}"#);
+            let (other_invite, _) = create(rig, r#"{"scope": "manage"}"#);
+            rig.set_clock(UNIX + 1);
+            let (stolen, stolen_path) = create_child(rig, &invite);
+            rig.set_clock(UNIX + 2);
+            let (sibling, _) = create_child(rig, &invite);
+            let (child, child_path) = create_child(rig, &stolen);
+            let (grandchild, _) = create_child(rig, &child);
+            let mut agent = online(rig, "acme", &grandchild);
+            for (bit, path) in [(1, &invite_path), (2, &stolen_path), (4, &child_path)] {
+                if deletes & bit != 0 {
+                    ok(rig, &format!("DELETE {path}"), "");
+                }
+            }
+            assert!(is_open(rig, &mut agent));
+            let id = stolen_path.rsplit('/').next().unwrap();
+            let receipt = ok(rig, &format!("POST /revocations?token={id}{issuer}"), "");
+            assert!(receipt["warning_codes"].to_string().contains("credentials_revoked"));
+            assert!(!is_open(rig, &mut agent), "{deletes}");
+            let statuses = [&stolen, &child, &grandchild, &sibling, &other_invite]
+                .map(|token| register(rig, "acme", token));
+            assert_eq!(statuses, [401, 401, 401, 101, 101], "{deletes}");
+        }
+    }
+}
+
+#[test]
+fn service_does_not_receive_the_credential_of_a_client() {
+    let rig = &mut node(0, &ALL);
+    let (token, _) = create(rig, "");
+    let mut agent = online(rig, "acme", &token);
+    let usual = format!("authorization: Bearer {token}\r\n");
+    let own = format!("x-pico-{usual}");
+    for (headers, expected) in [
+        (usual.clone(), None),
+        (format!("{own}{usual}"), None),
+        (format!("{own}authorization: Bearer app\r\n"), Some(&b"Bearer app"[..])),
+    ] {
+        rig.ask(0, &format!("GET / HTTP/1.1\r\nhost: a\r\nx-pico-endpoint: acme\r\n{headers}\r\n"));
+        assert_eq!(agent.called(rig).1.fields.get("authorization"), expected, "{headers}");
+    }
+}
+
 #[test]
 fn revocation_covers_a_credential_from_a_clock_that_was_ahead() {
     for (query, expected) in [("subject=acme", 401), ("endpoint=acme", 403)] {

@@ -275,7 +275,7 @@ fn object_limits_and_the_audit_log_cover_plain_names() {
 #[test]
 fn removal_names_the_access_that_remains() {
     for (line, expected) in [
-        ("POST /revocations?token=ID", [true, true, true, true]),
+        ("POST /revocations?token=ID", [false, true, true, true]),
         ("POST /revocations?subject=acme", [false, false, true, true]),
         ("DELETE /tenants/acme/credentials/ID", [true, true, true, true]),
         ("DELETE /tenants/acme", [false, false, true, false]),

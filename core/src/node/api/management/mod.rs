@@ -9,6 +9,7 @@ pub(crate) mod backup;
 mod body;
 mod completeness;
 pub(in crate::node) mod credentials;
+pub(in crate::node) mod descendants;
 pub(in crate::node) mod domains;
 mod filter;
 mod last_use;

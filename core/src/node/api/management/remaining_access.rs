@@ -1,15 +1,14 @@
 //! Names the access that outlasts the removal of a token or a tenant (`spec/credentials.md`).
 
 use super::output::summarize;
-use super::{Output, Transaction};
+use super::{Output, Transaction, descendants};
 use crate::access::auth::index::Index;
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::cluster::api::management::Warnings;
 use crate::cluster::management::{
-    ActiveCredential, Credential, Entry, Registry, Scope, credential_prefix, grants,
+    ActiveCredential, Credential, Entry, Registry, credential_prefix, grants,
 };
-use crate::cluster::records::ActorRole;
 use crate::cluster::records::{self, Kind, Record};
 use crate::routing::PlainNames as _;
 
@@ -40,6 +39,13 @@ pub(in crate::node) fn after_revocation(
             Revoked::Endpoint | Revoked::Tunnels => false,
         })
     };
+    let revoked = descendants::of_revoked(revocation, registry, records);
+    if !revoked.is_empty() {
+        let ids = summarize(&revoked);
+        let text =
+            format!("the credentials that were created with this one are revoked too: {ids}");
+        warnings.add("credentials_revoked", [text]);
+    }
     let now = records.unix_time().as_unix();
     let mut remaining = Vec::new();
     for (key, credential) in registry.credentials.iter() {
@@ -78,25 +84,11 @@ pub(in crate::node) fn after_revocation(
 pub(super) fn before_credential_deletion(tx: &Transaction<'_>, key: &str, output: &mut Output) {
     let registry = tx.registry();
     let now = tx.request.received_at;
-    let (tenant, id) = key.split_once('/').unwrap_or_default();
+    let (tenant, _) = key.split_once('/').unwrap_or_default();
     warn_if_plain_names_end(tx, tenant, key, output);
-    let parent =
-        registry.credentials.get(key).filter(|credential| credential.scope == Scope::Manage);
-    let Some(parent) = parent else { return };
-    let is_root =
-        parent.created_by.as_ref().is_none_or(|creator| creator.role != ActorRole::Tenant);
-    // The inherited issue time also identifies the descendants of a child that was deleted.
-    let is_descendant = |credential: &ActiveCredential| {
-        credential.created_by.as_ref().is_some_and(|creator| {
-            creator.role == ActorRole::Tenant
-                && (creator.token_id == id || is_root && credential.issued == parent.issued)
-        })
-    };
-    let ids: Vec<String> = credential_keys(tx, tenant)
-        .filter(|key| registry.credentials.get(key).is_some_and(is_descendant))
-        .filter(|key| grants::is_valid(registry, tx.node.revocations, key, now))
-        .filter_map(|key| key.rsplit('/').next().map(String::from))
-        .collect();
+    let mut ids = descendants::of(registry, tx.records, key);
+    let prefix = credential_prefix(tenant);
+    ids.retain(|id| grants::is_valid(registry, tx.node.revocations, &format!("{prefix}{id}"), now));
     if !ids.is_empty() {
         let ids = summarize(&ids);
         let text = format!("the credentials that this one created stay valid, including {ids}");

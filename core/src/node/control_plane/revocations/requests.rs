@@ -12,7 +12,7 @@ use crate::cluster::records::{self, Kind, Record};
 use crate::interface::host::Port;
 use crate::node::api::admin::Edit;
 use crate::node::api::admin::Response;
-use crate::node::api::management::{Management, remaining_access};
+use crate::node::api::management::{Management, descendants, remaining_access};
 use crate::node::api::node_view::ClusterView;
 use crate::node::model::clocks::Clocks;
 use crate::node::model::config::NodeConfig;
@@ -30,7 +30,7 @@ pub(in crate::node::control_plane) enum AppliedEdit {
 
 impl AppliedEdit {
     /// Returns the records that all nodes must have. For a new revocation, this first backdates the
-    /// credentials that it would otherwise miss.
+    /// credentials that it would otherwise miss, and revokes those that a revoked one has created.
     pub(in crate::node::control_plane) fn backdate_and_collect_records(
         &self,
         records: &mut records::Machine,
@@ -46,6 +46,7 @@ impl AppliedEdit {
         let mut written: Vec<_> = changed.iter().filter_map(record).collect();
         if let Self::Add(added, _) = self {
             written.extend(management.backdate_credentials(added, records));
+            written.extend(descendants::revoke(added, management.registry(), records));
         }
         written
     }
