@@ -191,7 +191,8 @@ fn x_pico_authorization_is_not_forwarded_to_the_service(on: &Runtime) {
     let seen = client.response("GET").text().to_lowercase();
     assert!(seen.contains("basic ytpi") && !seen.contains("bearer"), "{seen}");
     client.head("GET", "/head", "a", &format!("authorization: Bearer {token}\r\n"));
-    assert!(client.response("GET").text().to_lowercase().contains("bearer"));
+    let response = client.response("GET");
+    assert!(response.status == 200 && !response.text().to_lowercase().contains("bearer"));
 }
 
 fn admin_port_requires_a_token_except_for_health_probes(on: &Runtime) {

@@ -17,8 +17,8 @@ pub struct Principal {
     pub covers_plain_names: bool,
     /// Whether the token reaches only those private endpoints whose agent has the same token.
     pub own_private_only: bool,
-    /// Whether one of the cluster's keys other than the first has signed the token.
-    pub has_old_key: bool,
+    /// The position of the key that has signed the token, if that is one of the cluster's keys.
+    pub key_position: Option<usize>,
 }
 
 /// The kind of a token's holder. Of two roles that rules give to one token, the greater applies.
@@ -39,12 +39,22 @@ pub enum Role {
 impl Principal {
     /// Creates a holder without plain names.
     pub const fn new(role: Role, grant: Grant) -> Self {
-        Self { role, grant, covers_plain_names: false, own_private_only: false, has_old_key: false }
+        Self { role, grant, covers_plain_names: false, own_private_only: false, key_position: None }
     }
 
     /// Returns the tenant's name, if the token is a credential.
     pub fn tenant(&self) -> Option<&str> {
         matches!(self.role, Role::Tenant | Role::TenantReader).then_some(&self.grant.name)
+    }
+
+    /// Returns whether one of the cluster's keys other than the first has signed the token.
+    pub(crate) fn has_old_key(&self) -> bool {
+        self.key_position.is_some_and(|position| position > 0)
+    }
+
+    /// Returns whether the cluster has issued the token, and not an identity provider.
+    pub(crate) fn is_issued_by_cluster(&self) -> bool {
+        self.key_position.is_some() || self.tenant().is_some()
     }
 
     /// Returns whether `endpoint` is a subdomain of a name that the holder may not use. No pattern

@@ -98,7 +98,7 @@ impl WorkerView for View<'_> {
 
     fn endpoints_with_old_key(&self, most: usize) -> Vec<&EndpointId> {
         let credentials = self.serving_agents().filter_map(AgentConnection::credentials);
-        let old = credentials.filter(|(_, _, access)| access.principal().has_old_key);
+        let old = credentials.filter(|(_, _, access)| access.principal().has_old_key());
         old.map(|(endpoint, _, _)| endpoint).take(most).collect()
     }
 

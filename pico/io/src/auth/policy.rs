@@ -176,7 +176,7 @@ impl Policy {
                 Ok((claims, position)) => {
                     let mut holder = check_cluster_token(&claims, audience, context)?;
                     holder.grant.id = unrevoked_id(&claims)?;
-                    holder.has_old_key = position > 0;
+                    holder.key_position = Some(position);
                     return Ok(holder);
                 }
                 // Fall through to the rules: an external issuer may also use symmetric keys.

@@ -91,7 +91,7 @@ impl Admission {
         self.config.proxies(&self.snapshot.listed_proxies)
     }
 
-    /// Returns whether a request that has passed an allowlist comes from a proxy that is not trusted.
+    /// Returns whether a request evidently comes from a proxy that is not trusted.
     pub(in crate::node) fn is_from_untrusted_proxy(
         &self,
         head: &RequestHead,

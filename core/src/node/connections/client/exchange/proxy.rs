@@ -81,7 +81,12 @@ impl Exchange {
         // one at a time. A proxy may share a connection among clients, and HTTP/2 has concurrent
         // requests that one service connection cannot carry.
         let is_exclusive = !context.is_trusted_proxy && version != Version::HTTP_2;
-        client.uses_connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
+        client.uses_connection_auth |= is_exclusive
+            && rules::uses_connection_auth(&head.fields)
+            && !client.admission.is_from_untrusted_proxy(&head, client.peer.ip());
+        if let Some(token) = token {
+            token.remove_from(&mut head.fields);
+        }
         forward::rewrite_request(&mut head, &context);
         // A host that has selected the endpoint is its own, except for the stricter rules of
         // wildcards. Only a trusted proxy can name a second host.

@@ -10,6 +10,7 @@ use crate::interface::host::Port;
 use crate::node::connections::check::Check;
 use crate::node::connections::client::Client;
 use crate::node::model::access::Access;
+use crate::protocols::head::Fields;
 use crate::protocols::resume::ResumeReason;
 use crate::routing::EndpointId;
 
@@ -41,6 +42,15 @@ impl PresentedToken {
 
     pub(super) const fn access(&self) -> Option<&Access> {
         self.access.as_ref()
+    }
+
+    /// Removes the token from `Authorization` if the cluster has issued it, because the service could
+    /// use it for other endpoints. A service may itself verify the token of an identity provider.
+    pub(super) fn remove_from(&self, fields: &mut Fields) {
+        let is_own = self.access().is_some_and(|access| access.principal().is_issued_by_cluster());
+        if is_own && Token::find(fields, "authorization") == Some(Ok(self.token().as_bytes())) {
+            fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
+        }
     }
 
     /// Returns whether this is the given token on the given port.
