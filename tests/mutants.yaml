@@ -477,8 +477,8 @@
 # The laws of protection
 - name: added-rule-replaces-the-other-rules
   file: core/src/node/api/management/rule_effects.rs
-  find: "old.is_none_or("
-  replace: "old.is_some_and("
+  find: "old.is_none_or(|old| old.inheritance()"
+  replace: "old.is_some_and(|old| old.inheritance()"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: forgotten-agent-reopens-a-site
   file: core/src/agent/tunnels/standby.rs

@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::Rig;
-use crate::server::management_kit::{call, exchange, managed, ok};
+use crate::server::kit::admin::response;
+use crate::server::management_kit::{call, exchange, managed, ok, send};
 use pico_core::Seed;
 use pico_core::endpoints::{EndpointPattern, Rules};
 use pico_core::host::{Address, Port};
@@ -165,6 +166,21 @@ fn password_that_the_file_would_ignore_is_refused() {
     let rig = &mut node(&[]);
     set_file(rig, &[("acme-*", json!({"access": "public"}))]);
     assert_eq!(call(rig, "PUT /rules/acme-a", PASSWORD).0, 409);
+}
+
+#[test]
+fn person_must_confirm_a_restriction_that_the_file_overrides() {
+    for (in_file, rule, status) in [
+        (json!({"access": "public"}), r#"{"inherit": false, "users": ["ann:secret"]}"#, 409),
+        (json!({"methods": ["GET"]}), r#"{"inherit": false, "networks": "10.0.0.0/8"}"#, 409),
+        (json!({"access": "token"}), PASSWORD, 409),
+        (json!({"methods": ["GET"]}), PASSWORD, 201),
+    ] {
+        let rig = &mut node(&[]);
+        set_file(rig, &[("acme-a", in_file)]);
+        let at = send(rig, "PUT /rules/acme-a", "prefer: handling=strict\r\n", rule);
+        assert_eq!(response(rig, at).0, status, "{rule}");
+    }
 }
 
 #[test]

@@ -3,8 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::credentials::{PLAIN, call_as, create, online, register, sign};
+use crate::server::kit::admin::response;
 use crate::server::kit::{Agent, Rig, data};
-use crate::server::management_kit::{UNIX, call, exchange, managed, ok};
+use crate::server::management_kit::{UNIX, call, exchange, managed, ok, send};
 use crate::server::ports::ported;
 use crate::server::tcp::accept;
 use pico_core::host::{ConnectionInfo, Port};
@@ -270,6 +271,22 @@ fn object_limits_and_the_audit_log_cover_plain_names() {
     let objects = [0, 1, 2].map(|at| log["changes"][at]["object"].as_str().unwrap());
     assert_eq!(objects, ["rule git", "rule n99", "domain n99.test"]);
     assert_eq!(call_as(rig, &token, "PUT /rules/acme-wiki", PASSWORD).0, 201);
+}
+
+#[test]
+fn person_must_confirm_a_rule_for_a_tenant_that_leaves_its_plain_names_open() {
+    for (is_protected, status) in [(false, 409), (true, 201)] {
+        let rig = &mut node(0);
+        let (token, _) = create(rig, PLAIN);
+        let _agent = online(rig, "wiki", &token);
+        rig.pass(Duration::from_secs(1));
+        if is_protected {
+            ok(rig, "PUT /rules/wiki", PASSWORD);
+        }
+        let at = send(rig, "PUT /rules/acme-*", "prefer: handling=strict\r\n", PASSWORD);
+        let (found, body) = response(rig, at);
+        assert_eq!((found, body.to_string().contains("wiki")), (status, !is_protected), "{body}");
+    }
 }
 
 #[test]

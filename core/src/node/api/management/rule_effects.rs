@@ -6,6 +6,7 @@ use crate::access::endpoints::rule::Inheritance;
 use crate::access::endpoints::{Authentication, EndpointPattern, Rule, Rules};
 use crate::basics::prelude::*;
 use crate::cluster::management::{Registry, owning_tenant, tenant_rule_records};
+use crate::routing::{EndpointId, RouteKey};
 
 /// Returns the node's rules as they are once the rule for `pattern` has these keys, or is deleted.
 pub(super) fn rules_after(
@@ -89,6 +90,57 @@ pub(super) fn reject_ignored_credentials(
         return Err(Error::conflict(PUBLIC_IN_FILE_MESSAGE));
     }
     Ok(())
+}
+
+/// Records a doubt if a changed rule restricts clients, but under the new `rules` has no effect on
+/// endpoints that its author evidently means.
+pub(super) fn check_effect(
+    tx: &mut Transaction<'_>,
+    pattern: &EndpointPattern,
+    old: Option<&RuleKeys>,
+    new: &RuleKeys,
+    rules: &Rules,
+) {
+    let Some(rule) = compile(tx, pattern, new).filter(|_| old != Some(new)) else { return };
+    let restricts = rule.restrictions().next().is_some();
+    if restricts || !rule.deny_networks.is_empty() {
+        tx.doubts.add("rule_overridden", rules.describe_override(pattern.as_str()));
+    }
+    let old = old.and_then(|old| compile(tx, pattern, old));
+    let is_first_restriction =
+        restricts && old.is_none_or(|old| old.restrictions().next().is_none());
+    if is_first_restriction && let Some(tenant) = pattern.as_str().strip_suffix("-*") {
+        let open = open_plain_names(tx, tenant);
+        if !open.is_empty() {
+            let text = format!(
+                "this rule does not apply to plain names, so anyone can still reach {}; set a rule \
+                 for each",
+                summarize(&open)
+            );
+            tx.doubts.add("rule_gap", [text]);
+        }
+    }
+}
+
+/// Returns the plain names that a tenant serves over HTTP without any restriction.
+fn open_plain_names(tx: &Transaction<'_>, tenant: &str) -> Vec<String> {
+    let registry = tx.registry();
+    if !tx.plain_name_holders().contains(tenant) {
+        return Vec::new();
+    }
+    let access = tx.node.access;
+    let is_open = |id: &EndpointId| {
+        let key = RouteKey::http(id.clone());
+        access.is_online(id, key.protocol)
+            && access.restrictions(&key, access.agents_of(id.as_str(), key.protocol)).is_empty()
+    };
+    let open = access.online_endpoints(|id| {
+        id.tenant_name() != tenant
+            && registry.charged_tenant(id) == tenant
+            && tx.require_owner(id.as_str()).is_ok()
+            && is_open(id)
+    });
+    open.into_iter().map(|id| id.as_str().into()).collect()
 }
 
 /// Refuses a change of the rule for `pattern` whose side effects the caller must first confirm.

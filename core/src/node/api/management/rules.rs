@@ -86,6 +86,7 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     let new_rules = rule_effects::rules_after(tx, &pattern, Some(&rule));
     let exceptions = rule_effects::describe_exceptions(tx, &pattern, &rule, &new_rules);
+    rule_effects::check_effect(tx, &pattern, entry.object.as_ref(), &rule, &new_rules);
     rule_effects::review_access(tx, &pattern, entry.object.as_ref(), Some(&rule))?;
     entry.http_only = rule_effects::is_http_only(tx, &pattern);
     tx.save_and_audit((key, key), &mut entry, Some(rule))?;
