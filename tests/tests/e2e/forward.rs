@@ -343,11 +343,10 @@ fn local_port_listens_on_both_loopback_addresses(on: &'static Runtime) {
             forward.wait_for("the connection", is_logged);
         }
     }
-    let mut forward = start(&taken.local_addr().unwrap().port().to_string());
-    forward.wait_for("the warning", |line| line.contains("already in use").then_some(()));
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let ended = start(&taken.local_addr().unwrap().port().to_string()).wait();
-    assert_eq!(ended.status.code(), Some(1));
+    for taken in [taken, TcpListener::bind("127.0.0.1:0").unwrap()] {
+        let ended = start(&taken.local_addr().unwrap().port().to_string()).wait();
+        assert_eq!(ended.status.code(), Some(1));
+    }
 }
 
 fn invalid_arguments_are_usage_errors(on: &'static Runtime) {

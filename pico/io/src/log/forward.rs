@@ -28,13 +28,6 @@ pub fn listening(endpoint: &EndpointId, addresses: &[SocketAddr]) {
     }
 }
 
-/// Logs that a listener continues without one of its addresses.
-pub fn address_in_use(address: SocketAddr) {
-    let hint = "clients that connect by name, such as localhost, may reach another program; \
-        choose another port";
-    warn!(target: PROCESS, %address, hint, "address already in use");
-}
-
 /// Logs an event of the forwarder for `endpoint`, which connects to `server`. `full_name` is as
 /// in [`name_hint`].
 pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, report: &Report) {

@@ -108,10 +108,19 @@ pub(super) fn watch_token(
 }
 
 /// Binds the addresses of one listener to the same port, and returns at least one socket.
-///
-/// Addresses that this machine lacks are skipped. The first of the others must be free, because
-/// most clients would otherwise reach another program.
 fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
+    // The port that the system chooses for the first address can be in use on another address.
+    let is_any_port = addresses.first().is_some_and(|address| address.port() == 0);
+    if is_any_port && let Some(sockets) = (0..BIND_RETRIES).find_map(|_| bind_once(addresses).ok())
+    {
+        return Ok(sockets);
+    }
+    bind_once(addresses)
+}
+
+/// Skips the addresses that this machine lacks. All others must be free, because a client that
+/// connects by name could otherwise send its password to another program.
+fn bind_once(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
     let mut sockets = Vec::<TcpListener>::new();
     let mut error = None;
     for mut address in addresses.iter().copied() {
@@ -124,12 +133,13 @@ fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
             Err(why) if why.kind() != io::ErrorKind::AddrInUse => {
                 _ = error.get_or_insert(describe(why));
             }
-            Err(why) if sockets.is_empty() => return Err(describe(why)),
-            Err(_) => log::forward::address_in_use(address),
+            Err(why) => return Err(describe(why)),
         }
     }
     error.filter(|_| sockets.is_empty()).map_or(Ok(sockets), Err)
 }
 
+/// The number of further ports to try for port 0. Even one conflict is rare.
+const BIND_RETRIES: usize = 8;
 /// The polling interval of the token file or profile.
 const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);
