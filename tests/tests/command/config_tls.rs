@@ -93,6 +93,7 @@ fn bypasses_of_agent_certificates_are_refused_or_cause_warnings(on: &'static Run
     let pair = ca.issue(&["a"]);
     fs::write(dir.join("a.pem"), pair.cert + &pair.key).unwrap();
     fs::write(dir.join("ca.pem"), &ca.pem).unwrap();
+    fs::write(dir.join("copy.pem"), &ca.pem).unwrap();
     fs::write(dir.join("other.pem"), &Authority::new("other").pem).unwrap();
     let base = "proxy.agents: true\nproxy.tls.cert: a.pem\n\
                 upstream.tls: { cert: a.pem, client-ca: ca.pem }\n";
@@ -102,7 +103,12 @@ fn bypasses_of_agent_certificates_are_refused_or_cause_warnings(on: &'static Run
         ("proxy.tls.client-ca: ca.pem\nproxy.tls.client-auth: optional", &error),
         ("proxy.tls.client-ca: ca.pem", &[]),
         ("upstream.tls.client-auth: optional", &[]),
-        ("proxy.tls.client-ca: other.pem", &[("", "warning: upstream.tls.client-ca")]),
+        ("proxy.tls.client-ca: other.pem", &error),
+        ("proxy.tls.client-ca: copy.pem", &[]),
+        (
+            "proxy.tls.client-ca: ca.pem\nupstream.tls.crl: other.pem",
+            &[("1:15: proxy.agents", "upstream.tls.crl")],
+        ),
         (
             "proxy.tls.client-ca: ca.pem\ncluster.insecure: true",
             &[("", "warning: cluster.insecure")],

@@ -5,13 +5,17 @@
 
 use pico_sim::e2e::{Runtime, Server, dead_address, until_slowly};
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
 
 pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
     blank_security_setting_in_a_file_or_variable_is_an_error,
-    empty_condition_of_a_token_rule_causes_a_warning,
+    empty_condition_of_a_token_rule_is_an_error,
+    token_rule_for_github_actions_must_name_an_account,
+    command_for_one_service_cannot_drop_the_restrictions_of_its_file,
+    redirected_secret_is_readable_only_by_its_owner,
     empty_value_that_opens_more_is_an_error,
     ignored_guard_is_named_and_is_an_error,
     agent_with_an_empty_variable_exits,
@@ -106,13 +110,79 @@ fn blank_security_setting_in_a_file_or_variable_is_an_error(on: &'static Runtime
     assert_eq!(set_elsewhere, (0, String::new()));
 }
 
-fn empty_condition_of_a_token_rule_causes_a_warning(on: &'static Runtime) {
+fn empty_condition_of_a_token_rule_is_an_error(on: &'static Runtime) {
     let folder = Folder::new(on, "conditions");
-    for (line, warning) in [("match: {}", "match is empty"), ("algorithms:", "algorithms is empty")]
-    {
+    for (line, error) in [
+        ("match: {}", "match is empty"),
+        ("match:", "expected keys and values"),
+        ("algorithms:", "algorithms is empty"),
+    ] {
         let (code, output) =
             folder.check("upstream.auth.rules-file: rules", &format!("{RULE}  {line}\n"));
-        assert!(code == 0 && output.contains(warning), "{line}: {output}");
+        assert!(code == 2 && output.contains(error), "{line}: {output}");
+    }
+}
+
+fn token_rule_for_github_actions_must_name_an_account(on: &'static Runtime) {
+    let folder = Folder::new(on, "github");
+    for (keys, expected) in [
+        ("endpoints: a", 2),
+        ("endpoints: a, match: {ref: refs/heads/main}", 2),
+        ("endpoints: a, match: {sub: 'repo:*:ref:refs/heads/main'}", 2),
+        ("endpoints: 'a-{run_number}'", 2),
+        ("endpoints: [a, '{repository_owner}']", 2),
+        ("endpoints: '*.{repository_owner}'", 0),
+        ("endpoints: a, match: {/repository: acme/shop}", 0),
+        ("endpoints: a, match: {sub: 'repo:acme/*'}", 0),
+    ] {
+        let rule = format!(
+            "- {{issuer: 'https://token.actions.githubusercontent.com', audience: a, {keys}}}"
+        );
+        let (code, output) = folder.check("upstream.auth.rules-file: rules", &rule);
+        assert_eq!(code, expected, "{keys}: {output}");
+    }
+}
+
+fn command_for_one_service_cannot_drop_the_restrictions_of_its_file(on: &'static Runtime) {
+    let folder = Folder::new(on, "replaced");
+    let url = format!("--connect.url=http://{}", dead_address());
+    for (kind, listener, is_dropped) in [
+        ("tcp", "endpoint: db, protocol: tcp, access.private: true", true),
+        ("tcp", "endpoint: db, protocol: tcp, access.networks: 10.0.0.0/8", true),
+        ("http", "endpoint: db, access.methods: GET", true),
+        ("tcp", "endpoint: other, protocol: tcp, access.private: true", false),
+        ("http", "endpoint: db, access.public: true", false),
+    ] {
+        fs::write(folder.1.join("pico.yaml"), format!("listeners: [{{addr: 1, {listener}}}]"))
+            .unwrap();
+        let config = format!("--config={}", folder.1.join("pico.yaml").display());
+        let arguments = ["agent", kind, "db", "1", &config, &url];
+        if is_dropped {
+            let (code, errors) = folder.run(&arguments, &[]);
+            assert!(code == 2 && errors.contains("pico agent start"), "{listener}: {errors}");
+        } else {
+            let is_dialing = |line: &str| line.contains("refused").then_some(());
+            on.run(&arguments).wait_for("the attempt to connect", is_dialing);
+        }
+    }
+}
+
+fn redirected_secret_is_readable_only_by_its_owner(on: &'static Runtime) {
+    let folder = Folder::new(on, "redirected");
+    let path = folder.1.join("secret");
+    for command in ["keygen", "token create a --keys-file keys"] {
+        for (contents, before, after) in
+            [("", 0o644, 0o600), ("", 0o640, 0o640), ("a", 0o644, 0o644)]
+        {
+            fs::write(&path, contents).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(before)).unwrap();
+            let file = fs::File::options().append(true).open(&path).unwrap();
+            let mut pico = on.command();
+            pico.args(command.split(' ')).current_dir(&folder.1).stdout(file);
+            assert!(pico.status().unwrap().success());
+            let mode = fs::metadata(&path).unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, after, "{command}: {contents:?} {before:o}");
+        }
     }
 }
 
@@ -230,7 +300,7 @@ fn trust_in_the_headers_of_a_layer4_proxy_causes_a_warning(on: &'static Runtime)
         ("10.0.0.0/8", "", both, true),
         ("", "10.0.0.1", fixed, false),
         ("10.0.0.1", "10.0.0.1", fixed, false),
-        ("10.0.0.0/8", "10.0.0.1", "", true),
+        ("10.0.0.0/8", "10.0.0.1", "", false),
     ] {
         let config = format!(
             "proxy.trusted-proxies: [{trusted}]\nproxy.layer4-proxies: [{layer4}]\n{ports}"

@@ -237,6 +237,23 @@ fn every_guard_applies_to_the_ways_that_the_table_lists() {
 }
 
 #[test]
+fn more_specific_entry_decides_whether_a_proxy_works_on_layer4() {
+    for (trusted, layer4, is_trusted) in [
+        ("192.0.2.0/24", "192.0.2.7/32", false),
+        ("192.0.2.0/24", "192.0.2.8/32", true),
+        ("192.0.2.7/32", "192.0.2.7/32", true),
+        ("192.0.2.7/32", "192.0.2.0/24", true),
+    ] {
+        let mut node = Guarded::new("networks", "http1");
+        node.rig = node.rig.reconfigured(|node| {
+            node.trusted_proxies.push(trusted.parse().unwrap());
+            node.layer4_proxies.push(layer4.parse().unwrap());
+        });
+        assert_eq!(node.admits(Port::Proxy, "http1"), is_trusted, "{trusted} {layer4}");
+    }
+}
+
+#[test]
 fn forwarded_address_is_trusted_from_http_proxies_but_not_from_layer4_proxies() {
     for way in ["http1", "http2", "connect", "websocket"] {
         for is_http in [false, true] {

@@ -83,6 +83,14 @@ impl Template {
         Ok(Self(pieces))
     }
 
+    /// Iterates over the claims of the placeholders.
+    pub(super) fn claims(&self) -> impl Iterator<Item = &Claim> {
+        self.0.iter().filter_map(|part| match part {
+            TemplatePart::Text(_) => None,
+            TemplatePart::Claim(claim) => Some(claim),
+        })
+    }
+
     /// Returns whether the template matches every endpoint.
     pub(super) fn matches_all_endpoints(&self) -> bool {
         matches!(&self.0[..], [TemplatePart::Text(text)] if text == "*")

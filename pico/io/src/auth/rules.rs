@@ -120,6 +120,9 @@ pub(super) fn parse(
         }
         rules.extend(rule.inspect(|rule| {
             warn_of_overlaps(rule, given.map_or(line, |(at, _)| at), &mut flaws);
+            if admits_any_github_account(rule) {
+                flaws.add(line, ANY_GITHUB_ACCOUNT_MESSAGE.into());
+            }
         }));
     }
     let warnings = flaws.warnings(file);
@@ -145,6 +148,38 @@ fn warn_of_overlaps(rule: &Rule, line: u64, flaws: &mut FileErrors) {
         flaws.warn(line, why);
     }
 }
+
+/// Returns whether a rule gives every workflow on GitHub the same access. Any repository can get a
+/// token for any audience, and chooses most of its claims, such as `ref` and `environment`.
+fn admits_any_github_account(rule: &Rule) -> bool {
+    let names_account = |claim: &Claim| {
+        let name = claim.name().trim_start_matches('/');
+        GITHUB_ACCOUNT_CLAIMS.contains(&name)
+    };
+    let is_matched = rule.claims.iter().any(|(claim, value)| {
+        names_account(claim) && !value.trim_start_matches("repo:").starts_with('*')
+    });
+    let is_in_endpoints = !rule.endpoints.is_empty()
+        && rule.endpoints.iter().all(|template| template.claims().any(names_account));
+    rule.issuer.trim_end_matches('/') == GITHUB_ISSUER && !is_matched && !is_in_endpoints
+}
+
+const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
+/// The claims of GitHub Actions that identify an account or its repository.
+const GITHUB_ACCOUNT_CLAIMS: [&str; 10] = [
+    "sub",
+    "repository",
+    "repository_id",
+    "repository_owner",
+    "repository_owner_id",
+    "actor",
+    "actor_id",
+    "enterprise",
+    "enterprise_id",
+    "workflow_ref",
+];
+const ANY_GITHUB_ACCOUNT_MESSAGE: &str = "match: this rule would accept the workflows of every \
+    GitHub account; require a repository or repository_owner, as in match: { repository: acme/shop }";
 
 /// Returns whether a value of `match` looks like a regular expression, a template or a list.
 fn looks_like_unsupported_pattern(value: &str) -> bool {
@@ -179,9 +214,9 @@ impl RawRule {
         }
         let audience = parse_each("audience", self.audience, flaws, |one| Ok(clean(one)));
         if let Some(blank) = self.claims.as_ref().filter(|given| given.value.is_empty()) {
-            let why = "match is empty, so the rule accepts EVERY TOKEN of its issuer and audience; \
+            let why = "match is empty, which would accept every token of the issuer and audience; \
                 list the required claims, or remove the key";
-            flaws.warn(blank.referenced.line(), why.into());
+            flaws.add(blank.referenced.line(), why.into());
         }
         let claims = self.claims.map(|given| given.value).unwrap_or_default();
         for (name, value) in
@@ -195,8 +230,8 @@ impl RawRule {
             let given =
                 Spanned::new(given.value.unwrap_or_default(), given.referenced, given.defined);
             if given.value.is_empty() {
-                let why = "algorithms is empty, so all are accepted; list some, or remove the key";
-                flaws.warn(given.referenced.line(), why.into());
+                let why = "algorithms is empty; list some, or remove the key to accept all";
+                flaws.add(given.referenced.line(), why.into());
             }
             parse_each("algorithms", given, flaws, |name| {
                 // EdDSA is the only name that is not in uppercase.

@@ -100,6 +100,8 @@ pub struct Agent {
     /// The keys that the user has set and that have no effect on TCP and UDP listeners.
     given_http_keys: Vec<String>,
     public_ports: Vec<PublicPort>,
+    /// The listeners of the configuration file that have `access` keys of their own.
+    restricted_in_file: Vec<ListenerOptions>,
     /// The services in this process, by their index.
     pub(crate) dialers: Vec<Arc<Dialer>>,
     /// The routes from the command line, until their listener is set.
@@ -227,6 +229,7 @@ impl Agent {
             let lines: Vec<_> = wrong.iter().map(|why| format!("service.tls.{why}")).collect();
             Refusal(lines.join("\n"))
         })?;
+        self.check_replaced_listeners()?;
         self.apply_route_flags()
     }
 
@@ -350,6 +353,7 @@ impl Default for Agent {
             links: PrivateLinks::default(),
             given_http_keys: Vec::new(),
             public_ports: Vec::new(),
+            restricted_in_file: Vec::new(),
             dialers: Vec::new(),
             route_flags: Vec::new(),
             users: BTreeMap::new(),

@@ -37,8 +37,16 @@ impl Proxies<'_> {
     /// Returns whether `peer` is a trusted proxy.
     pub(in crate::node) fn is_trusted_proxy(self, peer: IpAddr) -> bool {
         let peer = peer.to_canonical();
-        self.config.trusted_proxies.iter().any(|network| network.contains(&peer))
-            || self.listed.contains(peer)
+        let mut configured = self.config.trusted_proxies.iter();
+        if !configured.any(|network| network.contains(&peer)) && !self.listed.contains(peer) {
+            return false;
+        }
+        // A layer 4 proxy passes on its clients' headers, so it must not be trusted merely because
+        // it is inside a wider network of HTTP proxies.
+        let Some(layer4) = longest_prefix(&self.config.layer4_proxies, peer) else { return true };
+        [&self.config.trusted_proxies[..], self.listed.networks()]
+            .into_iter()
+            .any(|networks| longest_prefix(networks, peer).is_some_and(|length| length >= layer4))
     }
 
     /// Returns the client's address: `peer` itself or, behind trusted proxies, the last untrusted
@@ -72,6 +80,11 @@ impl Proxies<'_> {
         }
         Some(Claim { quota, owner: Owner::from_address(peer) })
     }
+}
+
+/// Returns the prefix length of the most specific network that contains `address`.
+fn longest_prefix(networks: &[IpNet], address: IpAddr) -> Option<u8> {
+    networks.iter().filter(|network| network.contains(&address)).map(IpNet::prefix_len).max()
 }
 
 #[cfg(test)]

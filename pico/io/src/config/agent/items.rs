@@ -11,7 +11,7 @@ use crate::config::layers::Layers;
 use crate::config::listener_item::ListenerItem;
 use crate::config::value::flag;
 use crate::parse::address::parse_service;
-use crate::parse::yaml::{Entry, Position};
+use crate::parse::yaml::{Entry, Position, is_access_restriction};
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HealthProbe, HostHeader, ListenerOptions, Service};
 use pico_core::head::valid_value;
@@ -72,6 +72,16 @@ struct ListenerAddress {
 
 impl ItemReader<'_> {
     fn add_item(&mut self, item: &ListenerItem) -> Option<ListenerSettings> {
+        let settings = self.add_by_kind(item)?;
+        let restricts =
+            |entry: &Entry| is_access_restriction(&entry.name) && entry.name != "access.public";
+        if item.entries.iter().any(restricts) {
+            self.agent.restricted_in_file.extend(self.agent.options.listeners.last().cloned());
+        }
+        Some(settings)
+    }
+
+    fn add_by_kind(&mut self, item: &ListenerItem) -> Option<ListenerSettings> {
         let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
         if let Some(addr) = item.entries.iter().find(is_path) {
             return self.add_folder(item, addr);

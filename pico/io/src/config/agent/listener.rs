@@ -5,6 +5,7 @@ use super::health_check::ServiceHealth;
 use super::links::PrivateLinks;
 use super::public_ports::PortRequest;
 use super::{Agent, Folder, HttpVersion};
+use crate::config::Refusal;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{BackendOptions, HostHeader, ListenerOptions, TcpOptions};
 use pico_core::internal::agent::{ForwardedHost, HeaderRules, ProxyProtocol};
@@ -132,18 +133,30 @@ impl Agent {
     }
 
     pub(super) fn clear_listeners(&mut self) {
-        let is_restricted = |listener: &ListenerOptions| {
-            listener.rule.is_some() || listener.tcp.is_some_and(|tcp| tcp.private)
-        };
-        if self.options.listeners.iter().any(is_restricted) {
-            let why = "this command ignores the file's listeners, including their own access keys; \
-                       only service.access applies. To run the listeners, use pico agent start";
-            self.warnings.push(why.into());
-        }
         self.options.listeners.clear();
         self.folders.clear();
         self.links = PrivateLinks::default();
         self.public_ports.clear();
         self.dialers.clear();
+    }
+
+    /// Fails if the only listener would serve an endpoint of the configuration file without the
+    /// restrictions that the file gives it.
+    pub(super) fn check_replaced_listeners(&self) -> Result<(), Refusal> {
+        let Some(new) = self.options.listeners.first() else { return Ok(()) };
+        let is_private = |listener: &ListenerOptions| listener.tcp.is_some_and(|tcp| tcp.private);
+        for old in &self.restricted_in_file {
+            let is_replaced =
+                old.endpoint == new.endpoint && old.tcp.is_some() == new.tcp.is_some();
+            let drops_rule = old.rule.is_some() && old.rule != new.rule;
+            if is_replaced && (drops_rule || is_private(old) && !is_private(new)) {
+                return Err(Refusal(format!(
+                    "this command would serve {} without the access keys of its listener in the \
+                     configuration file; use pico agent start, or remove that listener",
+                    new.endpoint
+                )));
+            }
+        }
+        Ok(())
     }
 }

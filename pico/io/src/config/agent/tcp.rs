@@ -43,6 +43,7 @@ impl Agent {
         self.clear_listeners();
         self.add_raw_listener(listener, kind, &mut self.defaults.clone())
             .map_err(|why| Refusal(format!("service.{why}")))?;
+        self.check_replaced_listeners()?;
         let mut unused = self.unused_key_errors(1);
         if self.defaults.tls != ClientTls::default() {
             unused.push(format!("service.tls: {ONLY_HTTP}"));

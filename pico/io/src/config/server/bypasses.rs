@@ -3,6 +3,8 @@
 use super::Server;
 use crate::config::ConfigErrors;
 use crate::transport::tls::{ClientAuth, Files};
+use std::fs;
+use std::path::Path;
 
 impl Server {
     /// Reports an error if agents can avoid a required certificate by using the proxy port.
@@ -10,13 +12,32 @@ impl Server {
     /// The proxy port cannot ask only agents for a certificate: it recognizes them after the TLS
     /// handshake, and asking every client would make browsers prompt their users.
     pub(super) fn check_agent_certificates(&self, errors: &mut ConfigErrors) {
-        if self.agents_can_avoid_upstream_mtls() && !requires_certificate(&self.tls.proxy) {
+        let proxy = &self.tls.proxy;
+        let upstream = &self.tls.upstream;
+        if !self.node.agents_on_proxy_port || !requires_certificate(upstream) {
+            return;
+        }
+        if !requires_certificate(proxy) {
             errors.add(
                 "proxy.agents: agents on the proxy port would bypass upstream.tls.client-ca; set \
                  proxy.agents to false and connect agents to the upstream port, or require \
                  certificates from all clients with proxy.tls.client-ca"
                     .into(),
             );
+            return;
+        }
+        for (key, required, applied) in [
+            ("client-ca", &upstream.client_ca, &proxy.client_ca),
+            ("crl", &upstream.crl, &proxy.crl),
+        ] {
+            if let Some(required) = required
+                && !applied.as_ref().is_some_and(|applied| is_same_file(required, applied))
+            {
+                errors.add(format!(
+                    "proxy.agents: agents on the proxy port would bypass upstream.tls.{key}; set \
+                     proxy.tls.{key} to the same file, or set proxy.agents to false"
+                ));
+            }
         }
     }
 
@@ -30,7 +51,6 @@ impl Server {
             self.client_ca_bypass_warning("the ports in proxy.ports")
                 .filter(|_| self.node.public_ports.is_some()),
             self.passthrough_bypass_warning().filter(|_| self.node.rules.uses_passthrough()),
-            self.agent_ca_bypass_warning(),
             self.gossip_bypass_warning(),
         ];
         all.into_iter().flatten()
@@ -51,20 +71,6 @@ impl Server {
         })
     }
 
-    fn agent_ca_bypass_warning(&self) -> Option<String> {
-        let proxy = &self.tls.proxy;
-        let upstream = &self.tls.upstream;
-        let is_same_ca = upstream.client_ca == proxy.client_ca;
-        let is_same_crl = upstream.crl.is_none() || upstream.crl == proxy.crl;
-        let key = if is_same_ca { "crl" } else { "client-ca" };
-        (self.agents_can_avoid_upstream_mtls() && !(is_same_ca && is_same_crl)).then(|| {
-            format!(
-                "upstream.tls.{key} does not apply to agents on the proxy port; set \
-                 proxy.tls.{key} to the same file, or set proxy.agents to false"
-            )
-        })
-    }
-
     /// A node that requires tokens logs `Warning::TokensWithoutKeys` instead.
     fn gossip_bypass_warning(&self) -> Option<String> {
         let has_mtls = self.tls.ports().iter().any(|(.., files)| files.client_ca.is_some());
@@ -75,11 +81,11 @@ impl Server {
                 .into()
         })
     }
+}
 
-    /// Returns whether agents need a certificate on the upstream port, and can use the proxy port.
-    fn agents_can_avoid_upstream_mtls(&self) -> bool {
-        self.node.agents_on_proxy_port && requires_certificate(&self.tls.upstream)
-    }
+/// Returns whether two paths name the same file, or copies of one file.
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    one == other || matches!((fs::read(one), fs::read(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 pub(super) fn requires_certificate(port: &Files) -> bool {

@@ -2,7 +2,6 @@
 
 use super::Server;
 use crate::config::ConfigErrors;
-use ipnet::IpNet;
 
 impl Server {
     /// Reports each port that requires a PROXY protocol header although no peer may send one.
@@ -23,26 +22,15 @@ impl Server {
 
     /// Describes how the clients of a layer 4 proxy can forge forwarding headers, if they can.
     pub(super) fn forgeable_headers_warning(&self) -> Option<String> {
-        let trusted: Vec<_> = self.trusted_proxies().copied().collect();
-        let layer4 = &self.node.layer4_proxies;
-        if layer4.is_empty() {
-            let key = self.proxy_protocol_keys().next().filter(|_| self.trusts_layer4_clients())?;
-            return Some(format!(
-                "{key} uses the PROXY protocol, but proxy.trusted-proxies also trusts \
-                 X-Forwarded-For, which clients can forge through a layer 4 load balancer; list \
-                 that load balancer in proxy.layer4-proxies, and keep only HTTP proxies in \
-                 proxy.trusted-proxies"
-            ));
+        if !self.node.layer4_proxies.is_empty() || !self.trusts_layer4_clients() {
+            return None;
         }
-        // An entry in both lists is a proxy that deliberately works on both layers.
-        let overlaps = |one: &IpNet| {
-            trusted.iter().any(|network| network.contains(one) || one.contains(network))
-        };
-        let network = layer4.iter().find(|one| !trusted.contains(one) && overlaps(one))?;
+        let key = self.proxy_protocol_keys().next()?;
         Some(format!(
-            "proxy.trusted-proxies overlaps {network} in proxy.layer4-proxies, so that load \
-             balancer's clients can forge X-Forwarded-For; narrow the lists, or add {network} to \
-             both if it also sets the header"
+            "{key} uses the PROXY protocol, but proxy.trusted-proxies also trusts \
+             X-Forwarded-For, which clients can forge through a layer 4 load balancer; list that \
+             load balancer in proxy.layer4-proxies, and keep only HTTP proxies in \
+             proxy.trusted-proxies"
         ))
     }
 
