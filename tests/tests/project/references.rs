@@ -32,7 +32,7 @@ fn pages() -> Vec<PathBuf> {
 /// Returns the targets of the relative links in a page.
 fn links(text: &str) -> Vec<&str> {
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-    targets.filter(|target| !target.starts_with("http")).collect()
+    targets.filter(|target| !target.contains("://")).collect()
 }
 
 /// Returns the anchors of a page: its headings in lower case and without punctuation.
@@ -51,16 +51,53 @@ fn relative_links_in_the_docs_resolve() {
     for page in pages() {
         let text = read(&page);
         for link in links(&text) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let beside = page.parent().expect("a page is in a directory").join(file);
-            let target = if file.is_empty() { &page } else { &beside };
-            let has_heading = || headings(&read(target)).contains(&heading.into());
-            if !(target.exists() && (heading.is_empty() || has_heading())) {
+            let own_name = page.file_name().expect("a page has a name").display();
+            let full =
+                if link.starts_with('#') { format!("{own_name}{link}") } else { link.into() };
+            if !resolves(page.parent().expect("a page is in a directory"), &full) {
                 broken.push(format!("{}: {link}", page.display()));
             }
         }
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// Comments and messages name a page by its path from the root, such as `spec/rpc.md`.
+#[test]
+fn pages_mentioned_in_source_files_exist() {
+    let names = ["core", "pico", "runtime-tokio", "runtime-async-std", "examples", "go", "tests"];
+    let mut folders: Vec<_> = names.map(|name| root().join(name)).into();
+    let mut broken = Vec::new();
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(&folder).expect("the directory is readable") {
+            let path = entry.expect("the path is readable").path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|end| end == "rs" || end == "go") {
+                let text = read(&path);
+                let missing = mentions(&text).filter(|link| !resolves(&root(), link));
+                broken.extend(missing.map(|link| format!("{}: {link}", path.display())));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken mentions: {broken:#?}");
+}
+
+fn mentions(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|sign: char| !sign.is_ascii_alphanumeric() && !"/.-_#".contains(sign));
+    let is_page = |word: &&str| {
+        let file = Path::new(word.split('#').next().unwrap_or_default());
+        ["spec", "docs", "contributing"].iter().any(|folder| file.starts_with(folder))
+            && file.extension().is_some_and(|end| end == "md")
+    };
+    words.map(|word| word.trim_end_matches('.')).filter(is_page)
+}
+
+/// Returns whether the file of a link exists below `base`, and has the link's heading.
+fn resolves(base: &Path, link: &str) -> bool {
+    let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+    let target = base.join(file);
+    target.exists() && (heading.is_empty() || headings(&read(&target)).contains(&heading.into()))
 }
 
 /// Keys and metrics are recognized by their prefixes inside code spans.
