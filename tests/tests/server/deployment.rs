@@ -17,6 +17,7 @@ use pico_core::node::{Message, NodeConfig, PortRange, StoredState};
 use pico_core::routing::PublicUrl;
 use pico_io::config::in_memory;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ pub(crate) const OFFICE: &str = "192.0.2.7:5";
 /// The only number in `proxy.ports`.
 pub(crate) const PUBLIC_PORT: u16 = 100;
 
-/// Clients and operators use the first node, and agents the last one.
+/// Clients and operators use the first running node, and agents the last one.
 pub(crate) struct Deployment {
     pub(crate) cluster: Cluster,
     pub(crate) agents: Vec<Process>,
@@ -36,6 +37,11 @@ pub(crate) struct Deployment {
     /// Whether new agents ask for reports, which the Go library does not.
     pub(crate) reports_access: bool,
     configs: Vec<NodeConfig>,
+    pub(crate) running: BTreeSet<usize>,
+    /// The node that clients and operators use.
+    pub(crate) entry: usize,
+    /// The node that agents use.
+    owner: usize,
 }
 
 /// A running agent.
@@ -99,8 +105,16 @@ impl Deployment {
         let nodes =
             configs.iter().map(|config| accept_tokens(Rig::of(with_storage(config, Vec::new()))));
         let cluster = Cluster::of(nodes.collect());
-        let mut deployment =
-            Self { cluster, agents: Vec::new(), is_cut_off: false, reports_access: true, configs };
+        let mut deployment = Self {
+            cluster,
+            agents: Vec::new(),
+            is_cut_off: false,
+            reports_access: true,
+            configs,
+            running: (0..count).collect(),
+            entry: 0,
+            owner: count - 1,
+        };
         if count > 1 {
             deployment.pass(Duration::from_secs(6));
         }
@@ -147,7 +161,7 @@ impl Deployment {
 
     /// Breaks all tunnels.
     pub(crate) fn cut_tunnels(&mut self) {
-        let node = self.cluster.nodes.last_mut().unwrap();
+        let node = &mut self.cluster.nodes[self.owner];
         for agent in &mut self.agents {
             for (conn, at) in std::mem::take(&mut agent.tunnels) {
                 node.lose(at);
@@ -166,6 +180,32 @@ impl Deployment {
         let rig = Rig::start(self.cluster.now(), with_storage(&self.configs[0], records));
         self.cluster.nodes[0] = accept_tokens(rig);
         self.pass(Duration::from_secs(3));
+    }
+
+    /// Crashes the nodes in `crashing` at once, and then starts those in `starting` that are down.
+    /// At least one node must be running afterward.
+    pub(crate) fn crash_and_start(&mut self, crashing: &[usize], starting: &[usize]) {
+        self.cut_tunnels();
+        for node in crashing {
+            self.cluster.kill(*node);
+            self.running.remove(node);
+        }
+        for &node in starting {
+            if self.running.insert(node) {
+                let config = &mut self.configs[node];
+                config.instance_id.0 += 100;
+                config.gossip.boot = config.instance_id;
+                config.gossip.generation += 1;
+                let records = self.cluster.disks[&node].clone();
+                self.cluster.start(node, with_storage(config, records));
+                let rig = self.cluster.nodes.remove(node);
+                self.cluster.nodes.insert(node, accept_tokens(rig));
+            }
+        }
+        self.entry = *self.running.first().unwrap();
+        self.owner = *self.running.last().unwrap();
+        // A join can take 10 s, and an agent's backoff 15 s.
+        self.pass(Duration::from_secs(26));
     }
 
     /// Replaces the endpoints file of a node. Returns the changes that the node logs.
@@ -194,10 +234,10 @@ impl Deployment {
     }
 
     fn call_with(&mut self, line: &str, headers: &str, body: &str) -> (u16, Value) {
-        let at = send(&mut self.cluster.nodes[0], line, headers, body);
+        let at = send(&mut self.cluster.nodes[self.entry], line, headers, body);
         self.pass(Duration::from_millis(20));
-        let result = response(&mut self.cluster.nodes[0], at);
-        self.cluster.nodes[0].eof(at);
+        let result = response(&mut self.cluster.nodes[self.entry], at);
+        self.cluster.nodes[self.entry].eof(at);
         result
     }
 
@@ -219,8 +259,8 @@ impl Deployment {
             let domain = if host.contains('.') { "" } else { ".example.com" };
             format!("{method} /{path} HTTP/1.1\r\nhost: {host}{domain}\r\n{headers}\r\n")
         };
-        let client = self.cluster.nodes[0].accept_from(0, Port::Proxy, peer);
-        self.cluster.nodes[0].receive(client, request.as_bytes());
+        let client = self.cluster.nodes[self.entry].accept_from(0, Port::Proxy, peer);
+        self.cluster.nodes[self.entry].receive(client, request.as_bytes());
         self.settle();
         client
     }
@@ -228,9 +268,9 @@ impl Deployment {
     /// Returns the response, which is empty if the node holds the request.
     pub(crate) fn fetch(&mut self, peer: &str, line: &str, headers: &str) -> String {
         let client = self.open(peer, line, headers);
-        let text = self.cluster.nodes[0].text(client);
-        if !self.cluster.nodes[0].closed.contains(&client) {
-            self.cluster.nodes[0].lose(client);
+        let text = self.cluster.nodes[self.entry].text(client);
+        if !self.cluster.nodes[self.entry].closed.contains(&client) {
+            self.cluster.nodes[self.entry].lose(client);
         }
         text
     }
@@ -248,7 +288,7 @@ impl Deployment {
         info.local = Some(([127, 0, 0, 1], PUBLIC_PORT).into());
         info.is_udp = protocol == "udp";
         let before: Vec<_> = self.agents.iter().map(|agent| agent.accepted).collect();
-        let client = self.cluster.nodes[0].accept_from_with(0, Port::Proxy, peer, info);
+        let client = self.cluster.nodes[self.entry].accept_from_with(0, Port::Proxy, peer, info);
         self.settle();
         let mut agents = self.agents.iter().zip(before);
         (client, agents.position(|(agent, before)| agent.accepted > before))
@@ -262,8 +302,8 @@ impl Deployment {
         protocol: &str,
     ) -> Option<usize> {
         let (client, agent) = self.open_port(peer, endpoint, protocol);
-        if !self.cluster.nodes[0].closed.contains(&client) {
-            self.cluster.nodes[0].lose(client);
+        if !self.cluster.nodes[self.entry].closed.contains(&client) {
+            self.cluster.nodes[self.entry].lose(client);
         }
         agent
     }
@@ -286,7 +326,7 @@ impl Deployment {
     fn settle(&mut self) {
         loop {
             self.cluster.settle();
-            let node = self.cluster.nodes.last_mut().unwrap();
+            let node = &mut self.cluster.nodes[self.owner];
             let mut has_moved = false;
             for agent in &mut self.agents {
                 has_moved |=

@@ -6,6 +6,7 @@
 
 use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use crate::server::inherit::PASSWORD;
+use crate::server::kit::seed;
 use pico_sim::effort;
 use serde_json::Value;
 use std::time::Duration;
@@ -27,6 +28,10 @@ enum Operation {
     Reconnect,
     Restart,
     LoseState,
+    /// Crashes the node that clients use, unless it is the only one.
+    Crash,
+    /// Crashes all nodes of a cluster, and starts these.
+    Outage(&'static [usize]),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -83,6 +88,16 @@ const OPERATIONS: &[Operation] = &[
     Operation::LoseState,
 ];
 
+/// The operations on a cluster of three nodes. Two crashes and a change leave no step for an outage,
+/// so a majority has stored every change that an outage follows.
+const CLUSTER_OPERATIONS: &[Operation] = &[
+    Operation::Crash,
+    Request("DELETE /rules/acme-open", "", Nothing),
+    Request("PUT /rules/acme-shop", r#"{"methods": "GET"}"#, Nothing),
+    Operation::Outage(&[0]),
+    Operation::Outage(&[0, 1]),
+];
+
 /// The agents at the start, with their flags.
 const AGENTS: [(&str, &str); 6] = [
     ("acme-home", "password"),
@@ -122,7 +137,16 @@ struct Run {
 
 impl Run {
     fn new(is_level_three: bool) -> Self {
-        let mut site = Deployment::with(1, |config| config.has_level_three_rules = is_level_three);
+        Self::with_nodes(1, is_level_three)
+    }
+
+    fn with_nodes(count: usize, is_level_three: bool) -> Self {
+        let mut site = Deployment::with(count, |config| {
+            config.has_level_three_rules = is_level_three;
+            if count > 1 {
+                config.seeds = (0..count).map(seed).collect();
+            }
+        });
         site.ok("PUT /tenants/acme", r#"{"ports": 1}"#);
         site.ok("PUT /rules/acme-*", PASSWORD);
         site.ok("PUT /rules/acme-open", r#"{"access": "public"}"#);
@@ -167,6 +191,8 @@ impl Run {
 
     fn perform(&mut self, operation: Operation) {
         match operation {
+            // A waiting node holds a change, and finally refuses it.
+            Request(..) if !self.site.cluster.nodes[self.site.entry].node.is_ready() => {}
             Request(line, body, grant) => {
                 let (status, _) = self.site.call(line, body);
                 if status < 300 {
@@ -208,6 +234,9 @@ impl Run {
                 self.site.pass(Duration::from_secs(8));
             }
             Operation::Restart => self.site.restart(true),
+            Operation::Crash if self.site.running.len() == 1 => {}
+            Operation::Crash => self.site.crash_and_start(&[self.site.entry], &[]),
+            Operation::Outage(starting) => self.site.crash_and_start(&[0, 1, 2], starting),
             // An endpoint returns to what its agents and the file declare.
             Operation::LoseState => {
                 self.site.restart(false);
@@ -295,19 +324,15 @@ fn addresses(response: &Value) -> String {
     opened.map(|change| change["address"].to_string()).collect()
 }
 
-/// Calls `check` with each sequence of three operations, or with a sample of them.
-fn for_each_sequence(check: impl Fn([Operation; 3]) + Sync) {
-    let count = OPERATIONS.len();
-    // The steps are coprime with the number of operations, so a sample has each in every position.
-    let indexes = (0..count.pow(3)).step_by(effort::of(211, 23, 1));
+/// Checks every `step`th sequence of three operations. The step must be coprime with the number of
+/// operations, so that a sample has each in every position.
+fn check_sequences(operations: &[Operation], step: usize, start: impl Fn() -> Run + Sync) {
+    let count = operations.len();
+    let indexes = (0..count.pow(3)).step_by(step);
     let sequence =
-        |index: usize| [count * count, count, 1].map(|unit| OPERATIONS[index / unit % count]);
-    effort::on_all_cores(indexes.map(sequence), check);
-}
-
-fn check_sequences(is_level_three: bool) {
-    for_each_sequence(|sequence| {
-        let mut run = Run::new(is_level_three);
+        |index: usize| [count * count, count, 1].map(|unit| operations[index / unit % count]);
+    effort::on_all_cores(indexes.map(sequence), |sequence| {
+        let mut run = start();
         for operation in sequence {
             run.perform(operation);
             let openings = run.openings();
@@ -318,12 +343,30 @@ fn check_sequences(is_level_three: bool) {
 
 #[test]
 fn no_sequence_opens_a_site() {
-    check_sequences(false);
+    check_sequences(OPERATIONS, effort::of(211, 23, 1), || Run::new(false));
 }
 
 #[test]
 fn no_sequence_opens_a_site_in_data_from_level_three() {
-    check_sequences(true);
+    check_sequences(OPERATIONS, effort::of(211, 23, 1), || Run::new(true));
+}
+
+#[test]
+fn no_sequence_of_crashes_opens_a_site() {
+    // Each sample has sequence 8, in which a node that has missed a change restarts alone.
+    check_sequences(CLUSTER_OPERATIONS, effort::of(8, 2, 1), || Run::with_nodes(3, false));
+}
+
+#[test]
+fn law_detects_a_node_that_serves_without_a_change() {
+    let mut run = Run::with_nodes(3, false);
+    for operation in [0, 1, 3].map(|at| CLUSTER_OPERATIONS[at]) {
+        run.perform(operation);
+        assert!(run.openings().is_empty());
+    }
+    run.site.ok("DELETE /wait", "");
+    run.site.pass(Duration::from_secs(16));
+    assert!(!run.openings().is_empty());
 }
 
 #[test]
