@@ -116,8 +116,8 @@ pub(crate) fn endpoint_by_name(
     if hosts.is_too_deep_for_wildcard(host) {
         return Err(Reason::InvalidEndpoint);
     }
-    // A name that still leads here, such as a removed custom domain, must not go to whoever
-    // registers its first label.
+    // The DNS record of a removed custom domain can still point to this server. Its requests must
+    // not reach an endpoint that is named like the domain's first label.
     if public.is_some() && !hosts.is_server_name(host) {
         return Err(Reason::MissingEndpoint);
     }

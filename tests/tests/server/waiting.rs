@@ -401,7 +401,9 @@ fn no_sequence_of_crashes_lets_a_node_serve_without_a_confirmed_change() {
             if let Some(node) = ready.first() {
                 let name = format!("rule{number}");
                 let has_warning = nodes.add_rule(*node, &name)["warnings"].is_array();
-                confirmed.extend((!has_warning || ready.len() >= 2).then_some(name));
+                if !has_warning || ready.len() >= 2 {
+                    confirmed.push(name);
+                }
             }
         }
     });
