@@ -97,7 +97,7 @@ fn each_kind_has_an_alert_or_is_exempt() {
 
 #[test]
 fn dashboards_name_only_existing_kinds() {
-    let script = table::page("../pico/io/src/admin/page/attention.js");
+    let script = table::page("../shell/io/src/admin/page/attention.js");
     let keys = script.lines().filter_map(|line| line.trim().split_once(": href("));
     let mut named: BTreeSet<_> = keys.map(|(name, _)| name.to_owned()).collect();
     assert!(!named.is_empty());

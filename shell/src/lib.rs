@@ -6,7 +6,7 @@
 //! The default `cli` feature adds the `pico` program, whose entry point is `main`.
 
 // This crate is a facade, which lists the stable items of the inner crates. The code is in
-// `pico/io` and `pico/cli`.
+// `shell/io` and `shell/cli`.
 
 #[cfg(feature = "cli")]
 #[doc(inline)]
