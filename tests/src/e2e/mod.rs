@@ -47,7 +47,7 @@ pub const PATIENCE: Duration = Duration::from_mins(1);
 pub struct Runtime {
     /// The runtime's name, as `--version` prints it.
     pub name: &'static str,
-    /// The name of the runtime's binary target in `tests/tests/Cargo.toml`.
+    /// The name of the runtime's binary target in `tests/suite/Cargo.toml`.
     binary: &'static str,
     /// The environment variable that selects another binary to test.
     variable: &'static str,

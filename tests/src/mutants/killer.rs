@@ -53,7 +53,7 @@ impl Programs {
         }
         let executables =
             String::from_utf8_lossy(&output.stdout).lines().filter_map(executable).collect();
-        Ok(Self { executables, directory: tree.sources().join("tests/tests"), limits })
+        Ok(Self { executables, directory: tree.sources().join("tests/suite"), limits })
     }
 
     /// Runs `tests` with the named mutant and with the samples of `.ci/run`. Disables proptest's

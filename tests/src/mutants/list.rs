@@ -29,12 +29,12 @@ pub struct Mutant {
 pub enum Killers {
     /// At least one of these tests must fail.
     Tests(Vec<Tests>),
-    /// `pico-sim` must find a violation when it runs with these arguments in `tests/tests`.
+    /// `pico-sim` must find a violation when it runs with these arguments in `tests/suite`.
     Simulator(String),
 }
 
 /// Selects tests of the program `machines` by name prefix: `DIRECTORY::MODULE` for all tests of a
-/// file in `tests/tests/`, or `DIRECTORY::MODULE::TEST` for some of them.
+/// file in `tests/suite/`, or `DIRECTORY::MODULE::TEST` for some of them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Tests(pub String);
@@ -133,7 +133,7 @@ impl Tests {
     pub fn exist(&self, root: &Path) -> bool {
         let mut names = self.0.split("::");
         let (directory, module) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
-        let folder = root.join("tests/tests").join(directory);
+        let folder = root.join("tests/suite").join(directory);
         folder.join(module).with_extension("rs").is_file()
             || folder.join(module).join("mod.rs").is_file()
     }

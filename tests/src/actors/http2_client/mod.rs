@@ -1,7 +1,7 @@
 //! An HTTP/2 client that multiplexes several requests on one connection.
 //!
 //! It builds requests and verifies responses with the same code as the HTTP/1.1 client. Framing
-//! uses the HTTP/2 client in `pico-core`, which `tests/tests/http2` tests against an independent
+//! uses the HTTP/2 client in `pico-core`, which `tests/suite/http2` tests against an independent
 //! implementation.
 
 mod dial;
