@@ -19,37 +19,23 @@ pub mod check;
 pub mod command;
 pub mod conformance;
 pub mod disk;
-pub mod e2e;
-pub mod effort;
 pub mod explain;
 pub mod fuzz;
 pub mod gossip;
 pub mod init;
 pub mod kernel;
-#[cfg(unix)]
-pub mod mutants;
 pub mod record;
 pub mod report;
 pub mod rules;
 pub mod run;
 pub mod scenario;
-pub mod scrape;
 pub mod shrink;
 pub mod sites;
 pub mod sometimes;
-pub mod table;
 pub mod testbed;
 
-mod runtimes;
 mod simulation;
 
 // Earlier releases defined most of these modules in this crate, and programs import them from here.
 pub use pico_laws::{choices, defaults, draw, exhaust, hash, laws, login, model, tls};
 pub use simulation::Simulation;
-
-/// Returns the root of the source tree that this crate was built from.
-pub fn root() -> std::path::PathBuf {
-    // The unit tests are built in another package, one directory deeper.
-    let mut directories = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    directories.find(|it| it.join("spec").is_dir()).expect("the source tree exists").into()
-}

@@ -15,7 +15,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Mutex;
 
-pico_sim::on_each_platform!(pending_connections_are_accepted_after_descriptor_exhaustion_ends);
+pico_support::on_each_platform!(pending_connections_are_accepted_after_descriptor_exhaustion_ends);
 
 fn pending_connections_are_accepted_after_descriptor_exhaustion_ends<P: Platform>() {
     let _alone = ALONE.lock();

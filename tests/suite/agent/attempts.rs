@@ -146,7 +146,7 @@ fn delay() -> impl Strategy<Value = u64> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(512)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(512)))]
 
     #[test]
     fn connection_attempts_respect_limits_and_backoff_and_end_with_one_tunnel_per_node(

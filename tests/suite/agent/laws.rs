@@ -203,7 +203,7 @@ fn play(seed: u64, steps: &[Step], restless: bool) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(512)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(512)))]
 
     #[test]
     fn agent_is_deterministic_and_always_completes_shutdown(

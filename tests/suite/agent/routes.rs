@@ -134,7 +134,7 @@ fn unusual_path_is_routed_if_it_cannot_leave_or_enter_a_route() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(64)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(64)))]
 
     #[test]
     fn path_that_the_access_rule_allows_reaches_only_the_intended_service(

@@ -7,7 +7,7 @@ use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::capture::{Batch, Body, End, Progress, Start, Update};
 use pico_core::{Instant, Machine as _};
-use pico_sim::e2e::Head;
+use pico_support::e2e::Head;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

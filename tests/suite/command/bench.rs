@@ -1,14 +1,14 @@
 //! End-to-end tests for `pico bench`.
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use pico_sim::e2e::{Agent, Pair, Runtime, Server, Service, dead_address};
+use pico_support::e2e::{Agent, Pair, Runtime, Server, Service, dead_address};
 use serde_json::Value;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::process::Output;
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     fixed_rate_run_counts_every_request_as_answered_or_unsent,
     closed_loop_run_counts_responses_and_body_bytes,
     error_responses_are_counted_by_error_code,

@@ -2,13 +2,13 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Agent, PATIENCE, Runtime, Server, Service, dead_address};
+use pico_support::e2e::{Agent, PATIENCE, Runtime, Server, Service, dead_address};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     status_watch_exits_when_stdout_is_closed,
     agent_exits_cleanly_when_stdout_is_closed,
     server_keeps_serving_when_its_log_is_not_read,

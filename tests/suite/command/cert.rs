@@ -2,12 +2,12 @@
 //! does not overwrite files.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_sim::e2e::{Runtime, Server, Service, behind_time, skip_without};
+use pico_support::e2e::{Runtime, Server, Service, behind_time, skip_without};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-pico_sim::once!(
+pico_support::once!(
     generated_certificates_are_trusted_by_pico_curl_openssl_and_python,
     files_are_overwritten_only_with_force_and_keys_have_mode_0600,
     errors_identify_the_invalid_name_or_file,

@@ -2,11 +2,11 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Runtime, skip_without};
+use pico_support::e2e::{Runtime, skip_without};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-pico_sim::once!(
+pico_support::once!(
     all_errors_in_a_file_are_reported_with_line_and_column,
     check_detects_whether_a_file_is_for_a_server_or_an_agent,
     show_prints_the_source_of_each_value_and_hides_secrets,
@@ -381,7 +381,7 @@ fn invalid_yaml_is_reported_in_one_line_with_its_location(on: &'static Runtime) 
         assert_eq!(output.status.code(), Some(2));
     }
     // An unoptimized parser takes long to reach the limit on the number of values.
-    let items = if pico_sim::effort::is_full() {
+    let items = if pico_support::effort::is_full() {
         "1, ".repeat(1_100_000)
     } else {
         "[".repeat(100) + &"]".repeat(100)
@@ -468,7 +468,7 @@ fn file(on: &Runtime, name: &str, text: &str) -> String {
 #[test]
 fn a_program_loads_configuration_files_without_the_command_line() {
     use pico_shell::config::{Agent, Server};
-    let file = |name, text| file(&pico_sim::e2e::TOKIO, name, text);
+    let file = |name, text| file(&pico_support::e2e::TOKIO, name, text);
     assert_eq!(
         Server::from_file(&file("library-server.yaml", "workers: 3")).unwrap().node.workers,
         3

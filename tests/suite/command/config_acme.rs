@@ -1,9 +1,9 @@
 //! Validation of the `acme.*` keys. No test starts a node.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_sim::e2e::Runtime;
+use pico_support::e2e::Runtime;
 
-pico_sim::once!(settings_that_cannot_obtain_a_certificate_are_errors, the_eab_key_is_never_shown);
+pico_support::once!(settings_that_cannot_obtain_a_certificate_are_errors, the_eab_key_is_never_shown);
 
 const NO_STATE_DIR: &str = "without state-dir";
 

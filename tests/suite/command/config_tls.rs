@@ -2,11 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::Runtime;
+use pico_support::e2e::Runtime;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pico_sim::once!(
+pico_support::once!(
     all_server_tls_errors_are_reported_with_line_and_column,
     bypasses_of_agent_certificates_are_refused_or_cause_warnings,
     a_redirect_needs_a_certificate,

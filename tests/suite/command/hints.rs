@@ -3,13 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use crate::kit::{Authority, Pair};
-use pico_sim::e2e::{Process, Runtime, Scripted, Server};
+use pico_support::e2e::{Process, Runtime, Scripted, Server};
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pico_sim::once!(
+pico_support::once!(
     known_rejections_yield_one_hint_and_other_errors_none,
     hint_is_omitted_if_it_cannot_help,
     generic_error_page_of_a_working_service_yields_no_hint,

@@ -2,11 +2,11 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use pico_sim::e2e::{Process, Runtime, Scripted, Server, Service, dead_address};
+use pico_support::e2e::{Process, Runtime, Scripted, Server, Service, dead_address};
 use std::fs;
 use std::path::Path;
 
-pico_sim::once!(
+pico_support::once!(
     equivalent_flags_take_effect,
     authtoken_is_presented_to_the_server,
     file_url_serves_a_folder,

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 use crate::streams::{DOWNLOAD, EVENTS, SWITCHED, open};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     PATIENCE, Process, Runtime, Scripted, Server, Service, add_settings, dead_address,
 };
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -17,7 +17,7 @@ use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     live_screen_shows_the_endpoint_status_and_requests,
     pico_http_on_a_terminal_does_not_wait_for_open_responses,
     other_agents_finish_their_requests_and_show_how_to_exit,

@@ -2,14 +2,14 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Process, Runtime, Scripted, Server, reserved_address, until, until_some,
 };
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pico_sim::once!(only_open_ended_responses_are_not_failures_when_the_client_leaves);
+pico_support::once!(only_open_ended_responses_are_not_failures_when_the_client_leaves);
 
 pub(crate) const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\n";
 pub(crate) const SWITCHED: &str =

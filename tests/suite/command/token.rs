@@ -1,13 +1,13 @@
 //! Tests of `pico token` and of the agent's token file.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_sim::e2e::{Answer, ConnectProxy, Runtime, Server, skip_without, until};
+use pico_support::e2e::{Answer, ConnectProxy, Runtime, Server, skip_without, until};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-pico_sim::once!(
+pico_support::once!(
     show_prints_the_claims_but_not_the_signature,
     created_token_is_a_standard_hs256_jwt,
     create_finds_the_key_in_the_local_configuration,

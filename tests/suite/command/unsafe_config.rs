@@ -3,13 +3,13 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Runtime, Server, dead_address, until_slowly};
+use pico_support::e2e::{Runtime, Server, dead_address, until_slowly};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-pico_sim::once!(
+pico_support::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
     blank_security_setting_in_a_file_or_variable_is_an_error,
     empty_condition_of_a_token_rule_is_an_error,

@@ -2,7 +2,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Pair, Runtime, UNLISTED_COMMANDS, add_settings, behind_time, deploy, listed_commands,
     reserved_address, until, until_some,
 };
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     usage_errors_print_one_line_each_and_exit_with_2,
     invalid_cluster_key_is_reported_without_printing_the_key,
     server_accepts_keys_from_keygen,
@@ -310,7 +310,7 @@ fn request_is_proxied_and_server_and_agent_exit_cleanly(on: Pair) {
 }
 
 fn draining_node_keeps_listening_while_a_request_delays_its_exit(on: Pair) {
-    let peer = pico_sim::e2e::Server::start(on.server, &[]);
+    let peer = pico_support::e2e::Server::start(on.server, &[]);
     let mut server = Process::server_with(on.server, &[&peer.join_flag()]);
     let proxy = server.port("proxy");
     let upstream = server.port("upstream");
@@ -390,7 +390,7 @@ fn server_exits_with_an_error_if_the_descriptor_limit_is_too_low(on: &'static Ru
 }
 
 fn agent_exits_with_an_error_if_endpoints_exceed_the_descriptor_limit(on: &'static Runtime) {
-    let count = pico_sim::effort::of(5_000, 5_000, 100_000);
+    let count = pico_support::effort::of(5_000, 5_000, 100_000);
     let rows = (0..count).map(|at| format!("  - {{endpoint: e-{at}, addr: \"3000\"}}\n"));
     let file = file(on, "many.yaml", &format!("listeners:\n{}", rows.collect::<String>()));
     let mut command = on.command_with_descriptor_limit(4096);
@@ -457,7 +457,7 @@ struct Process {
     child: Child,
     stdout: BufReader<ChildStdout>,
     stderr: Option<BufReader<ChildStderr>>,
-    _files: Option<pico_sim::e2e::TempDir>,
+    _files: Option<pico_support::e2e::TempDir>,
 }
 
 impl Process {

@@ -2,11 +2,11 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::Runtime;
+use pico_support::e2e::Runtime;
 use std::io::Write as _;
 use std::process::Stdio;
 
-pico_sim::once!(
+pico_support::once!(
     common_value_formats_are_parsed_and_errors_suggest_a_fix,
     empty_environment_variable_counts_as_unset,
     usage_error_names_a_non_breaking_space,

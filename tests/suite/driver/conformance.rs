@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-pico_sim::on_each_platform!(runtime_keeps_its_contract);
+pico_support::on_each_platform!(runtime_keeps_its_contract);
 
 fn runtime_keeps_its_contract<P: Platform>() {
     conformance::run::<P>();

@@ -15,7 +15,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-pico_sim::on_each_platform!(
+pico_support::on_each_platform!(
     datagrams_up_to_the_maximum_size_are_echoed_intact,
     oversized_incoming_datagram_is_dropped_and_the_next_is_received,
     oversized_outgoing_datagram_is_dropped_and_the_next_is_sent,

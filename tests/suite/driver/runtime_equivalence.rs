@@ -14,7 +14,7 @@ use pico_sim::record::{Step, depends_on_time, seen};
 use std::mem;
 use std::sync::OnceLock;
 
-pico_sim::on_each_pair_of_platforms!(
+pico_support::on_each_pair_of_platforms!(
     state_machine_inputs_and_actions_match_on_every_runtime,
     replaying_recorded_inputs_reproduces_the_actions,
 );

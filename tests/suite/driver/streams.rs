@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener};
 use std::sync::mpsc::channel;
 use std::thread;
 
-pico_sim::on_each_platform!(
+pico_support::on_each_platform!(
     bytes_are_echoed_intact,
     accepted_connections_have_tcp_keepalive_enabled,
     relay_forwards_100_mib_intact,
@@ -189,7 +189,7 @@ fn output_from_a_timer_is_written_without_other_io<P: Platform>() {
 }
 
 fn a_dial_to_a_closed_port_is_refused<P: Platform>() {
-    let (relay, seen) = movers::<P>(&[Way::Relay(pico_sim::e2e::dead_address())]);
+    let (relay, seen) = movers::<P>(&[Way::Relay(pico_support::e2e::dead_address())]);
     let mut client = relay.client();
     assert_eq!(seen.recv_timeout(PATIENCE).unwrap(), Seen::Accepted);
     assert_eq!(seen.recv_timeout(PATIENCE).unwrap(), Seen::Unreachable(Fault::Refused));

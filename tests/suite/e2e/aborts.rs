@@ -1,13 +1,13 @@
 //! Tests of services and clients that disconnect, stall, respond early, or send truncated, excess
 //! or invalid data. A truncated message must never look complete, and a slow peer must time out.
 
-use pico_sim::e2e::{Agent, Client, Pair, Pattern, Scripted, Server, Service, until};
+use pico_support::e2e::{Agent, Client, Pair, Pattern, Scripted, Server, Service, until};
 use socket2::SockRef;
 use std::io;
 use std::thread;
 use std::time::Duration;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     truncated_or_malformed_response_causes_a_502_or_an_abort,
     truncated_or_malformed_response_causes_a_502_or_an_abort_across_nodes,
     client_disconnect_at_any_stage_closes_the_service_connection,

@@ -3,10 +3,10 @@
 use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
 use pico_laws::laws::passwords::{ANN, basic};
-use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, deploy, until};
+use pico_support::e2e::{Agent, Client, Response, Runtime, Server, Service, deploy, until};
 use std::net::Ipv4Addr;
 
-pico_sim::once!(
+pico_support::once!(
     custom_domain_takes_precedence_over_subdomain_routing,
     rules_restrict_methods_paths_networks_and_authentication,
     url_and_method_override_headers_are_stripped,

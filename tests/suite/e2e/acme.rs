@@ -5,7 +5,7 @@
 use crate::kit::Authority;
 use crate::revoke::operate;
 use crate::tokens::{self, Folder};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Https, PATIENCE, Pebble, Runtime, Server, Service, listening, reserved_address,
     until, until_some,
 };
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     single_node_serves_acme_certificates_alongside_certificate_files,
     a_command_publishes_dns_challenges_and_its_failure_is_reported,
     renew_command_tries_both_challenges_and_reports_the_result,

@@ -1,12 +1,12 @@
 //! End-to-end tests of the admin port and `pico status`.
 
-use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
-use pico_sim::{scrape, table};
+use pico_support::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
+use pico_support::{scrape, table};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pico_sim::once!(
+pico_support::once!(
     scrape_contains_every_metric_and_the_counters_are_consistent,
     status_query_for_another_node_is_forwarded_to_that_node,
     access_log_has_one_line_per_request_and_no_secrets,

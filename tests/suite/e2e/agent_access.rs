@@ -2,10 +2,10 @@
 
 use crate::cluster::node;
 use crate::tokens::Folder;
-use pico_sim::e2e::{Process, Runtime, Server, Service, until};
+use pico_support::e2e::{Process, Runtime, Server, Service, until};
 use serde_json::{Value, json};
 
-pico_sim::once!(
+pico_support::once!(
     a_password_displaces_an_open_agent_on_another_node,
     a_new_link_or_password_displaces_the_older_agent_of_the_machine,
     the_agent_reports_the_restrictions_of_the_server,
@@ -88,7 +88,7 @@ fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {
 }
 
 fn a_guard_that_cannot_apply_is_a_usage_error(on: &Runtime) {
-    let url = format!("--connect.url=http://{}", pico_sim::e2e::dead_address());
+    let url = format!("--connect.url=http://{}", pico_support::e2e::dead_address());
     for (command, variable, value) in [
         ("tcp 1", "PICO_BASIC_AUTH", "a:b"),
         ("agent tcp a 1", "PICO_BASIC_AUTH", "a:b"),

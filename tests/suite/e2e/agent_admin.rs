@@ -2,14 +2,14 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Runtime, Server, Service, dead_address, listening, reserved_address, until,
 };
-use pico_sim::{scrape, table};
+use pico_support::{scrape, table};
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 
-pico_sim::once!(
+pico_support::once!(
     probes_and_metrics_cover_all_workers_of_an_agent,
     an_admin_port_that_is_in_use_is_an_error,
 );

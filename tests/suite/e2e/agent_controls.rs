@@ -3,11 +3,11 @@
 
 use crate::tokens::Folder;
 use data_encoding::BASE64;
-use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
+use pico_support::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
 use serde_json::Value;
 use std::fs;
 
-pico_sim::once!(
+pico_support::once!(
     paused_endpoint_returns_503_and_keeps_its_tunnel,
     requests_denied_by_agent_rules_do_not_reach_the_service,
     agent_network_rules_use_the_client_address_reported_by_the_node,

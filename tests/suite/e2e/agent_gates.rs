@@ -4,11 +4,11 @@ use crate::cluster::{node, wait_until_served};
 use crate::kit::Authority;
 use crate::tokens::Folder;
 use pico_laws::laws::passwords::basic;
-use pico_sim::e2e::{Browser, Process, Response, Runtime, Server, Service, dead_address, until};
+use pico_support::e2e::{Browser, Process, Response, Runtime, Server, Service, dead_address, until};
 use serde_json::{Value, json};
 use std::fs;
 
-pico_sim::once!(
+pico_support::once!(
     private_link_admits_its_holder_and_stays_out_of_logs,
     browser_opens_a_private_folder,
     link_survives_a_reload_until_the_listener_is_public,

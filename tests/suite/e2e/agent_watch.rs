@@ -2,7 +2,7 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Load, Pace, Process, Runtime, Server, Service, listening, reserved_address, until,
 };
 use std::fs;
@@ -10,7 +10,7 @@ use std::io::Read as _;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-pico_sim::once!(
+pico_support::once!(
     listeners_change_without_losing_requests,
     invalid_file_is_ignored_and_settings_that_need_a_restart_are_logged,
     reload_applies_new_token_and_users_files,

@@ -2,7 +2,7 @@
 //! memory. Also tests IPv6.
 #![cfg(unix)]
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Pair, Pattern, Process, Runtime, Server, Service, affordable, deploy,
     skip_without, until,
 };
@@ -10,7 +10,7 @@ use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     stalled_client_blocks_no_requests_and_uses_bounded_memory,
     stalled_service_blocks_no_requests_and_uses_bounded_memory,
     stalled_agent_with_a_huge_window_uses_bounded_memory,

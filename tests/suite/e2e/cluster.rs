@@ -2,17 +2,17 @@
 
 use pico_core::Instant;
 use pico_io::sys::clock::Clock;
-use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Runtime, Server, Service, until};
+use pico_support::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Runtime, Server, Service, until};
 use std::io::Read as _;
 use std::net::SocketAddr;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     any_node_routes_requests_to_the_node_with_the_agent,
     requests_fail_over_when_a_node_is_killed,
     draining_a_node_loses_no_request,
     older_node_exits_when_two_nodes_have_the_same_id,
 );
-pico_sim::on_each_runtime!(a_node_that_is_cut_off_fails_only_the_check_that_requires_peers);
+pico_support::on_each_runtime!(a_node_that_is_cut_off_fails_only_the_check_that_requires_peers);
 
 /// Starts a node that joins the nodes in `join`, and waits until it is ready.
 pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {

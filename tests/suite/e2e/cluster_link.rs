@@ -1,11 +1,11 @@
 //! Tests of bodies, streaming and cancellation for calls that cross a link between two nodes.
 
-use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, Upgrades, until};
+use pico_support::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, Upgrades, until};
 use std::io::{self, Read as _};
 use std::net::TcpStream;
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     bodies_stream_in_both_directions_at_once_across_nodes,
     server_sent_events_are_not_buffered_across_nodes,
     websocket_messages_are_forwarded_across_nodes,

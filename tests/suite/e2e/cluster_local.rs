@@ -1,7 +1,7 @@
 //! Tests that kill, pause, drain and restart the nodes of a `pico cluster` under load.
 #![cfg(unix)]
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Counters, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, until,
 };
 use socket2::{Domain, Socket, Type};
@@ -10,7 +10,7 @@ use std::io::{ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
-pico_sim::once!(
+pico_support::once!(
     #[ignore = "slow"]
     a_rolling_restart_under_load_loses_no_request,
     agent_leaves_a_draining_node_without_losing_requests,
@@ -183,7 +183,7 @@ fn paused_node_rejoins_and_no_request_fails(on: Pair) {
 
 fn a_node_that_is_down_keeps_its_ports(on: &'static Runtime) {
     if !cfg!(target_os = "linux") {
-        return pico_sim::e2e::skip_without("reserved ports");
+        return pico_support::e2e::skip_without("reserved ports");
     }
     let mut local = Local::start(on, 1);
     let proxy = local.row(1).proxy;

@@ -3,10 +3,10 @@
 #![cfg(unix)]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Process, Runtime, Service, behind_time};
+use pico_support::e2e::{Process, Runtime, Service, behind_time};
 use std::path::PathBuf;
 
-pico_sim::once!(
+pico_support::once!(
     commands_suggested_by_a_tls_cluster_work,
     local_cluster_refuses_to_start_with_tls_on_the_admin_port,
 );

@@ -2,9 +2,9 @@
 #![cfg(unix)]
 
 use super::tokens::{Folder, KEY};
-use pico_sim::e2e::{Client, Runtime, Server, deploy, until};
+use pico_support::e2e::{Client, Runtime, Server, deploy, until};
 
-pico_sim::once!(
+pico_support::once!(
     changed_keys_are_named_until_the_change_is_undone,
     invalid_files_are_named_until_they_are_corrected,
     rejected_file_of_an_agent_is_visible_until_it_is_corrected,

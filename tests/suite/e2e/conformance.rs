@@ -1,9 +1,9 @@
 //! End-to-end tests of the requirements for HTTP intermediaries that involve sockets and drivers.
 //! The tests control the service's side of each connection.
 
-use pico_sim::e2e::{Agent, Client, Pair, Runtime, Scripted, Server, Service};
+use pico_support::e2e::{Agent, Client, Pair, Runtime, Scripted, Server, Service};
 
-pico_sim::once!(
+pico_support::once!(
     expect_100_continue_is_answered_by_the_service,
     interim_responses_are_forwarded_immediately,
     malformed_response_causes_a_502_and_closes_the_service_connection,

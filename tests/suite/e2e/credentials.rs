@@ -2,10 +2,10 @@
 //! nodes' keys and rules (`spec/problems.md`).
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Client, Pair, Process, Runtime, Server, Service, until, until_some};
+use pico_support::e2e::{Client, Pair, Process, Runtime, Server, Service, until, until_some};
 use serde_json::{Value, json};
 
-pico_sim::once!(
+pico_support::once!(
     invited_agent_waits_out_a_suspension_and_loses_access_with_its_credential,
     nodes_compare_the_meaning_of_their_files,
 );

@@ -1,10 +1,10 @@
 //! The dashboard in Chromium, against a cluster of three nodes.
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Agent, Browser, Client, Runtime, Server, Service, dead_address, until};
+use pico_support::e2e::{Agent, Browser, Client, Runtime, Server, Service, dead_address, until};
 use serde_json::{Value, json};
 
-pico_sim::once!(
+pico_support::once!(
     an_operator_signs_in_and_finds_each_fault,
     each_scope_manages_only_what_it_may,
     dialog_acts_only_on_the_object_that_it_shows,

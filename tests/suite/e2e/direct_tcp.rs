@@ -7,7 +7,7 @@ use crate::kit::Authority;
 use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
 use pico_sim::actors::tcp::opening;
 use pico_sim::case::TcpWay;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Head, PATIENCE, Process, Runtime, Scripted, Server, TOKEN, listening, reserved_address,
     until,
 };
@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     fixed_port_forwards_to_its_endpoint_until_the_node_can_exit,
     fixed_port_applies_rules_and_quotas_to_the_proxy_protocol_address,
     reload_enables_tls_passthrough_and_existing_connections_get_421,

@@ -4,7 +4,7 @@
 
 use crate::outages::answered;
 use pico_io::sys::listen;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Answer, Client, ConnectProxy, PATIENCE, Pair, Process, Runtime, Server, Service, dead_address,
     deploy, reserved_address, skip_without, until,
 };
@@ -18,7 +18,7 @@ use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     agent_resolves_the_server_name_again_after_dns_failures_and_changes,
     agent_resolves_the_service_name_again_after_dns_failures_and_changes,
     dual_stack_name_falls_back_to_the_reachable_address,
@@ -146,7 +146,7 @@ fn node_joins_once_the_seed_host_name_resolves(on: &'static Runtime) {
     let mut second = hosts.run(on, &args);
     let proxy = port(&mut second, "proxy");
     wait_until(&mut second, "alone");
-    let _agent = pico_sim::e2e::Agent::start(on, &first, "a", &service.target());
+    let _agent = pico_support::e2e::Agent::start(on, &first, "a", &service.target());
     hosts.say("127.0.0.1 nodes.test\n");
     wait_for_route(proxy);
 }
@@ -179,7 +179,7 @@ fn join(on: &'static Runtime, hosts: &Hosts, ip: &str, publish: impl Fn(u16)) {
     let mut second = hosts.run_asking(ip, on, &args);
     let proxy = port(&mut second, "proxy");
     wait_until(&mut second, "alone");
-    let _agent = pico_sim::e2e::Agent::start(on, &first, "a", &service.target());
+    let _agent = pico_support::e2e::Agent::start(on, &first, "a", &service.target());
     publish(first.gossip.port());
     wait_for_route(proxy);
 }

@@ -3,11 +3,11 @@
 #![cfg(target_os = "linux")]
 
 use pico_io::sys::listen;
-use pico_sim::e2e::{PATIENCE, Runtime, Server, configure_network, dead_address, listening};
+use pico_support::e2e::{PATIENCE, Runtime, Server, configure_network, dead_address, listening};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 
-pico_sim::once!(
+pico_support::once!(
     responses_come_from_the_queried_address,
     port_is_shared_with_a_local_resolver_and_new_addresses_are_served,
 );

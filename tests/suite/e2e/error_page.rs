@@ -2,9 +2,9 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Runtime, Server, until};
+use pico_support::e2e::{Runtime, Server, until};
 
-pico_sim::once!(the_template_is_validated_and_reloaded);
+pico_support::once!(the_template_is_validated_and_reloaded);
 
 fn the_template_is_validated_and_reloaded(on: &'static Runtime) {
     let folder = Folder::new();

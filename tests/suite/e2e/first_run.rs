@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(target_os = "linux")]
 
-use pico_sim::e2e::{Pebble, Process, Runtime, Service, reserved_address, skip_without};
+use pico_support::e2e::{Pebble, Process, Runtime, Service, reserved_address, skip_without};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-pico_sim::once!(init_server_invite_login_and_http_give_a_trusted_url);
+pico_support::once!(init_server_invite_login_and_http_give_a_trusted_url);
 
 fn init_server_invite_login_and_http_give_a_trusted_url(on: &'static Runtime) {
     if Command::new("curl").arg("--version").output().is_err() {

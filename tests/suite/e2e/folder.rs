@@ -3,14 +3,14 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Process, Response, Runtime, Server, TOKEN, deploy, until};
+use pico_support::e2e::{Agent, Process, Response, Runtime, Server, TOKEN, deploy, until};
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 
-pico_sim::once!(
+pico_support::once!(
     files_index_pages_and_listings_are_served,
     hidden_special_and_outside_files_are_not_served,
     pages_need_no_extension_and_missing_files_get_the_404_page,

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::tokens::{Folder, KEY, now, sign, sign_with};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Answer, Check, ConnectProxy, PATIENCE, Pattern, Process, Runtime, Server, add_settings,
     dead_address, deploy, until,
 };
@@ -20,14 +20,14 @@ mod sockets {
         peer_that_leaves_after_its_fin_is_released, stdio_carries_data_and_half_closes,
     };
 
-    pico_sim::on_each_runtime!(
+    pico_support::on_each_runtime!(
         local_port_forwards_data_half_closes_and_resets,
         stdio_carries_data_and_half_closes,
         peer_that_leaves_after_its_fin_is_released,
     );
 }
 
-pico_sim::once!(
+pico_support::once!(
     stdio_reports_failures_only_on_standard_error,
     ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token,
     connection_survives_a_key_rotation_only_with_a_new_token,

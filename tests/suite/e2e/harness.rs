@@ -1,7 +1,7 @@
 //! Checks the end-to-end test client and service against each other without Pico. This is the
 //! baseline that a fully transparent proxy would reproduce.
 
-use pico_sim::e2e::{Check, Client, Service, Upgrades};
+use pico_support::e2e::{Check, Client, Service, Upgrades};
 use std::io::{self, Read};
 
 #[test]

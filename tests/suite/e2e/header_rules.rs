@@ -2,11 +2,11 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Browser, Load, Pace, Pair, Process, Runtime, Server, Service, until};
+use pico_support::e2e::{Agent, Browser, Load, Pace, Pair, Process, Runtime, Server, Service, until};
 
-pico_sim::on_each_pair!(flags_set_and_remove_headers);
+pico_support::on_each_pair!(flags_set_and_remove_headers);
 
-pico_sim::once!(
+pico_support::once!(
     routes_inherit_rules_that_a_reload_changes_under_load,
     folder_becomes_cross_origin_isolated,
     configuration_is_shown_without_values_and_warns_about_shared_credentials,

@@ -1,10 +1,10 @@
 //! End-to-end tests of the headers that Pico forwards between clients and services.
 
-use pico_sim::e2e::{Agent, Pair, Runtime, Server, Service};
+use pico_support::e2e::{Agent, Pair, Runtime, Server, Service};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-pico_sim::once!(
+pico_support::once!(
     forwarded_headers_are_accepted_only_from_trusted_proxies,
     service_receives_client_headers_without_hop_by_hop_or_pico_headers,
     forwarding_loop_is_detected_with_and_without_via,

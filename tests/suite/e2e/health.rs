@@ -1,9 +1,9 @@
 //! Health checks, from the agent's flags to another node's routing and status.
 
 use crate::cluster::node;
-use pico_sim::e2e::{Agent, Client, Runtime, Server, Service, until};
+use pico_support::e2e::{Agent, Client, Runtime, Server, Service, until};
 
-pico_sim::once!(unhealthy_agent_is_reported_and_excluded_from_routing);
+pico_support::once!(unhealthy_agent_is_reported_and_excluded_from_routing);
 
 fn admin(server: &Server, path: &str) -> String {
     Client::connect(server.admin).call("GET", path, "-", "").text()

@@ -5,12 +5,12 @@ use crate::kit::Authority;
 use crate::tokens::{Folder, KEY, now, sign};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use jsonwebtoken::{Algorithm, EncodingKey};
-use pico_sim::e2e::{Process, Relay, Runtime, Scripted, Server, until, until_slowly};
+use pico_support::e2e::{Process, Relay, Runtime, Scripted, Server, until, until_slowly};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::SocketAddr;
 
-pico_sim::once!(
+pico_support::once!(
     one_command_on_any_node_diagnoses_each_failure,
     the_history_survives_a_crash_and_the_webhook_is_signed_and_retried,
 );
@@ -136,7 +136,7 @@ fn the_history_survives_a_crash_and_the_webhook_is_signed_and_retried(on: &Runti
     };
     let mut server = start();
     wait_for(&mut server.process, "ready");
-    let agent = pico_sim::e2e::Agent::start(on, &server, "web", "9");
+    let agent = pico_support::e2e::Agent::start(on, &server, "web", "9");
     agent.process.terminate();
     let event = receive("503 Busy");
     assert_eq!(

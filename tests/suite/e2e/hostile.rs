@@ -1,9 +1,9 @@
 //! Tests of clients and agents that violate the protocols. Each violation has a defined outcome,
 //! and the invalid data never reaches the service.
 
-use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, TOKEN, closing_answer};
+use pico_support::e2e::{Agent, Client, Pair, Runtime, Server, Service, TOKEN, closing_answer};
 
-pico_sim::once!(
+pico_support::once!(
     malformed_requests_are_rejected_on_the_proxy_and_upstream_ports,
     truncated_request_is_never_treated_as_complete,
     invalid_endpoint_id_is_rejected_with_400,

@@ -1,13 +1,13 @@
 //! End-to-end tests of ordinary HTTP requests.
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Pair, Process, Runtime, Server, Service, Upgrades, skip_without,
 };
 use std::process::Command;
 use tungstenite::Message;
 use tungstenite::client::IntoClientRequest;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     python_file_server_works_through_the_tunnel,
     post_bodies_are_echoed_on_one_keep_alive_connection,
     pipelined_requests_are_answered_in_order,
@@ -15,7 +15,7 @@ pico_sim::on_each_pair!(
     web_socket_messages_cross_the_tunnel_both_ways,
 );
 
-pico_sim::once!(endpoint_without_an_agent_returns_502);
+pico_support::once!(endpoint_without_an_agent_returns_502);
 
 fn python_file_server_works_through_the_tunnel(on: Pair) {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec");

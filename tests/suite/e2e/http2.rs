@@ -10,7 +10,7 @@ use h2::client::SendRequest;
 use h2::ext::Protocol;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue, Request};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Check, PATIENCE, Pair, Pattern, Relay, Runtime, Scripted, Server, Service, Upgrades,
     skip_without,
 };
@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     http2_requests_are_proxied_to_an_http1_service,
     stalled_stream_does_not_block_other_streams,
     bodies_of_100_mb_arrive_intact_in_both_directions,

@@ -1,7 +1,7 @@
 //! Differential test that sends random messages between HTTP/1 and HTTP/2 through Pico, and parses
 //! them at both ends with Python's h2 and h11.
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Pair, Process, Server, TOKIO, behind_time, isolated, python_with, skip_without,
 };
 use std::path::Path;

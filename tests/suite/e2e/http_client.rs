@@ -9,7 +9,7 @@ use pico_core::host::Fault;
 use pico_core::log_event::TlsError;
 use pico_io::http_client::{Client, Error, Request, Url};
 use pico_runtime_tokio::Tokio;
-use pico_sim::e2e::{Answer, ConnectProxy, Head, PATIENCE, Runtime, Scripted, dead_address};
+use pico_support::e2e::{Answer, ConnectProxy, Head, PATIENCE, Runtime, Scripted, dead_address};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -21,7 +21,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-pico_sim::once!(jwks_discovery_uses_the_http_proxy_except_for_loopback_hosts);
+pico_support::once!(jwks_discovery_uses_the_http_proxy_except_for_loopback_hosts);
 
 /// A server that answers each connection with the next of its responses.
 struct Mock {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Browser, Client, Process, Runtime, Scripted, Server, Service, dead_address, listening,
     reserved_address, skip_without, until, until_some,
 };
@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     requests_of_all_workers_are_shown_and_replayed,
     the_inspector_cannot_be_reached_through_any_agent,
     exported_curl_command_reproduces_a_hostile_request_exactly,

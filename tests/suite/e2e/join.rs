@@ -1,10 +1,10 @@
 //! End-to-end tests of joining a cluster: over IPv6, with no reachable peer, and at the wrong port.
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Pair, Runtime, Server, Service, configure_network, dead_address, until,
 };
 
-pico_sim::once!(
+pico_support::once!(
     abort_if_join_fails_logs_the_cause_and_exits_with_1,
     node_logs_why_each_seed_cannot_be_joined,
     nodes_join_over_ipv6,

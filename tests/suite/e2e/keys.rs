@@ -5,7 +5,7 @@ use crate::tokens::Folder;
 use pico_core::Seed;
 use pico_core::gossip::{Key, seal::Cipher};
 use pico_core::id::InstanceId;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service, until,
 };
 use std::io::{Read as _, Write as _};
@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::on_each_pair!(requests_cross_encrypted_links);
+pico_support::on_each_pair!(requests_cross_encrypted_links);
 
-pico_sim::once!(
+pico_support::once!(
     agent_that_connects_to_the_wrong_port_prints_a_hint,
     node_with_a_different_key_cannot_join_and_logs_why,
     nodes_with_and_without_keys_cannot_join_each_other,

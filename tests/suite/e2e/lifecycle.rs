@@ -1,13 +1,13 @@
 //! Tests of the process lifecycle: startup, startup errors, load sharing between agents, and
 //! crashes.
 
-use pico_sim::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
-use pico_sim::table;
+use pico_support::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
+use pico_support::table;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::PathBuf;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     two_agents_of_one_endpoint_share_its_requests,
     killing_an_agent_fails_requests_in_flight_and_reroutes_new_requests,
     agent_reconnects_after_a_server_restart,
@@ -16,7 +16,7 @@ pico_sim::on_each_pair!(
     request_aborted_after_the_grace_period_is_logged,
 );
 
-pico_sim::once!(
+pico_support::once!(
     port_in_use_prints_one_line_and_exits_with_2,
     unknown_config_key_is_rejected_with_a_suggestion,
     an_unknown_flag_or_command_is_a_usage_error,

@@ -1,14 +1,14 @@
 //! Tests of resource limits: excess load is rejected as documented, load within the limit is
 //! unaffected, and service recovers once capacity is free again.
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Check, Client, Load, PATIENCE, Pace, Pair, Pattern, Scripted, Server, Service, until,
 };
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     connection_limit_rejects_new_clients_and_evicts_idle_clients,
     stalled_client_is_evicted_at_the_connection_limit,
     connections_are_spread_over_workers_and_every_worker_reaches_the_tunnel,

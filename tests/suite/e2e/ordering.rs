@@ -3,12 +3,12 @@
 #![cfg(unix)]
 
 use crate::tokens::{KEY, own};
-use pico_sim::e2e::{Client, Runtime, Server, until, until_some};
+use pico_support::e2e::{Client, Runtime, Server, until, until_some};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pico_sim::once!(
+pico_support::once!(
     one_of_several_simultaneous_conditional_changes_succeeds,
     token_of_a_repeated_request_outlasts_the_stalled_original,
     restarted_node_still_warns_about_a_node_that_is_cut_off,

@@ -4,7 +4,7 @@
 
 use pico_core::Instant;
 use pico_io::sys::clock::Clock;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Load, PATIENCE, Pace, Pair, Process, Relay, Runtime, Server, Service,
     behind_time, dead_address, deploy, until,
 };
@@ -14,7 +14,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     heartbeat_detects_a_dead_tunnel_on_both_sides,
     dead_connection_between_nodes_is_detected_and_replaced,
     frozen_agent_times_out_and_reconnects_when_resumed,
@@ -25,7 +25,7 @@ pico_sim::on_each_pair!(
     node_shutdown_under_load_loses_and_duplicates_no_request,
     agent_out_of_file_descriptors_returns_502_and_recovers,
 );
-pico_sim::once!(exhausted_descriptors_are_named_by_the_agent);
+pico_support::once!(exhausted_descriptors_are_named_by_the_agent);
 
 fn heartbeat_detects_a_dead_tunnel_on_both_sides(on: Pair) {
     let service = Service::start("far");

@@ -2,14 +2,14 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Answer, ConnectProxy, Process, Runtime, Server, Service, behind_time, dead_address, deploy,
 };
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     agent_connects_over_tls_to_a_host_that_only_the_proxy_resolves,
     plaintext_tunnel_uses_the_proxy_and_service_connections_bypass_it,
     proxy_errors_are_reported_without_the_password,

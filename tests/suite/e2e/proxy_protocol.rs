@@ -4,14 +4,14 @@
 use super::tokens::Folder;
 use crate::kit::Authority;
 use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Process, Runtime, Server, Service, closing_answer, reserved_address,
     skip_without, until,
 };
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     proxy_header_address_is_used_for_rules_quotas_logs_and_forwarding,
     rejections_are_logged_once_and_health_checks_never,
     only_layer4_proxies_can_connect,

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{Authority, Pair};
-use pico_sim::e2e::{Answer, ConnectProxy, Process, Runtime, Server, Service, behind_time};
+use pico_support::e2e::{Answer, ConnectProxy, Process, Runtime, Server, Service, behind_time};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection};
 use std::io::{self, Read as _, Write as _};
@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     agent_reaches_tls_and_plaintext_servers_through_an_https_proxy,
     tls_errors_of_an_https_proxy_are_reported,
 );

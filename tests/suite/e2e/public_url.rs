@@ -1,10 +1,10 @@
 //! Tests of the public URL that an agent prints, and of randomly generated endpoint names.
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Pair, Server, Service, behind_time};
+use pico_support::e2e::{Pair, Server, Service, behind_time};
 use serde_json::{Value, json};
 
-pico_sim::once!(
+pico_support::once!(
     agent_prints_the_public_urls_of_its_endpoint,
     generated_endpoint_name_is_kept_across_reconnects,
 );
@@ -33,7 +33,7 @@ fn agent_prints_the_public_urls_of_its_endpoint(on: Pair) {
 
 fn closing(server: &Server, head: &str) -> String {
     let head = format!("{head}connection: close\r\n\r\n");
-    let answer = pico_sim::e2e::closing_answer(server.proxy, head.as_bytes());
+    let answer = pico_support::e2e::closing_answer(server.proxy, head.as_bytes());
     String::from_utf8_lossy(&answer).into_owned()
 }
 

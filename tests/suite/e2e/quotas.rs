@@ -2,9 +2,9 @@
 //! (`spec/access.md`).
 
 use super::tokens::{Folder, KEY, own};
-use pico_sim::e2e::{Client, Response, Runtime, Server, until, until_some};
+use pico_support::e2e::{Client, Response, Runtime, Server, until, until_some};
 
-pico_sim::once!(
+pico_support::once!(
     rate_limited_client_gets_429_with_retry_after,
     failed_authentication_counts_toward_the_rate_limit,
     clients_behind_a_trusted_proxy_have_separate_rate_limits,

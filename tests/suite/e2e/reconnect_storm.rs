@@ -2,13 +2,13 @@
 #![cfg(unix)]
 
 use crate::cluster::wait_until_served;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Load, Pace, Pair, Process, Server, Service, behind_time, dead_address,
 };
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pico_sim::once!(
+pico_support::once!(
     #[ignore = "slow"]
     reconnect_storm_of_a_thousand_tunnels_fails_no_request,
 );

@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Client, Runtime, Server, dead_address, listening, reserved_address};
+use pico_support::e2e::{Client, Runtime, Server, dead_address, listening, reserved_address};
 use std::path::PathBuf;
 
-pico_sim::once!(
+pico_support::once!(
     http_requests_are_redirected_to_https,
     redirect_address_equal_to_the_proxy_address_is_an_error,
 );

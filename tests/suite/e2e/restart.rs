@@ -1,7 +1,7 @@
 //! Tests of a single server's restart and of a cluster's outage.
 
 use pico_io::sys::clock::Clock;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Pair, Process, Response, Runtime, Scripted, Server, Service, dead_address,
     deploy, until,
 };
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     server_exits_although_a_websocket_and_an_idle_connection_are_open,
     server_accepts_requests_and_agents_while_a_long_request_is_in_flight,
     restarted_server_holds_requests_only_for_the_endpoints_that_were_online,

@@ -1,7 +1,7 @@
 //! Tests which requests are retried, for each method and each stage at which the upstream or the
 //! connection to the service is lost. Only GET, HEAD and OPTIONS may reach a service twice.
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Head, Pair, Process, Scripted, Server, Service, behind_time, dead_address, until,
 };
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     only_read_only_requests_are_retried_after_an_agent_is_lost,
     only_read_only_requests_are_retried_after_an_agent_on_another_node_is_lost,
     any_method_is_retried_on_another_agent_if_the_service_is_unreachable,

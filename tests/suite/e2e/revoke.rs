@@ -2,15 +2,15 @@
 //! across a restart.
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Ended, Pair, Process, Runtime, Server, Service, closing_answer, until};
+use pico_support::e2e::{Ended, Pair, Process, Runtime, Server, Service, closing_answer, until};
 use serde_json::{Value, json};
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     revocation_propagates_to_all_nodes_and_spares_newer_tokens,
     agent_reconnects_after_the_disconnect_command,
 );
 
-pico_sim::once!(
+pico_support::once!(
     revocations_file_persists_revocations_across_a_restart,
     revocations_survive_a_restart_of_all_nodes_with_a_state_dir,
     revoking_requires_admin_authentication,

@@ -2,9 +2,9 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Response, Runtime, Server, Service, deploy, reserved_address, until};
+use pico_support::e2e::{Agent, Response, Runtime, Server, Service, deploy, reserved_address, until};
 
-pico_sim::once!(
+pico_support::once!(
     flags_route_paths_to_services_and_folders,
     reload_changes_the_routes_of_a_file,
     dead_route_fails_over_to_another_agent,

@@ -3,11 +3,11 @@
 
 use crate::cluster::wait_until_served;
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, until};
+use pico_support::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, until};
 use serde_json::json;
 use std::{io, thread};
 
-pico_sim::on_each_pair!(busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent);
+pico_support::on_each_pair!(busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent);
 
 fn busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("busy"));

@@ -1,12 +1,12 @@
 //! Tests of how servers and agents handle shutdown signals.
 
-use pico_sim::e2e::{Agent, Pair, Process, Runtime, Server, Service, skip_without, until};
+use pico_support::e2e::{Agent, Pair, Process, Runtime, Server, Service, skip_without, until};
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::Command;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     second_sigterm_aborts_the_drain,
     sighup_before_or_during_a_drain_aborts_no_request,
     pending_dns_lookup_does_not_delay_agent_shutdown,

@@ -2,9 +2,9 @@
 #![cfg(unix)]
 
 use crate::outages::answered;
-use pico_sim::e2e::{Agent, Client, Pair, Server, Service, until};
+use pico_support::e2e::{Agent, Client, Pair, Server, Service, until};
 
-pico_sim::once!(dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node);
+pico_support::once!(dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node);
 
 fn dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node(on: Pair) {
     let service = Service::start("back");

@@ -2,11 +2,11 @@
 
 use crate::wire::stage;
 use pico_core::Limits;
-use pico_sim::e2e::{Agent, Pair, Pattern, Scripted, Server, Service};
+use pico_support::e2e::{Agent, Pair, Pattern, Scripted, Server, Service};
 use std::io;
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     requests_succeed_with_all_timeouts_disabled,
     response_timeout_error_names_the_config_key,
     client_that_reads_only_after_uploading_receives_an_early_413,

@@ -6,11 +6,11 @@ use crate::cluster::{node, wait_until_served};
 use crate::hostile::bare_agent;
 use pico_core::Instant;
 use pico_io::sys::clock::Clock;
-use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, until};
+use pico_support::e2e::{Agent, Client, Pair, Runtime, Server, Service, until};
 use std::thread;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     #[ignore = "slow"]
     draining_node_keeps_serving_while_new_clients_arrive,
     new_endpoint_is_reachable_through_another_node_on_the_first_request,

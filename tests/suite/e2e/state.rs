@@ -2,10 +2,10 @@
 
 use crate::revoke::operate;
 use crate::tokens::{Folder, KEY};
-use pico_sim::e2e::{Process, Runtime, Server};
+use pico_support::e2e::{Process, Runtime, Server};
 use std::path::Path;
 
-pico_sim::once!(
+pico_support::once!(
     changes_survive_a_restart_without_a_state_dir,
     server_that_cannot_store_changes_refuses_them,
     second_server_does_not_run_without_the_default_state,

@@ -1,7 +1,7 @@
 //! The example that drives a node and an agent with only the documented API of `pico-core`.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use pico_sim::e2e::{Process, Service, skip_without, until};
+use pico_support::e2e::{Process, Service, skip_without, until};
 use std::fs;
 use std::path::Path;
 use std::process::Command;

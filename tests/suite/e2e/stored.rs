@@ -9,7 +9,7 @@ use crate::hostile::handshake;
 use crate::time_of_day::{library, preload};
 use crate::tokens::{Folder, now};
 use data_encoding::BASE64;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Head, PATIENCE, Process, Runtime, Server, reserved_address, skip_without, until,
     until_some,
 };
@@ -28,7 +28,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     node_restores_revocations_history_and_certificates_that_a_release_stored,
     profile_and_invite_of_a_release_select_the_same_server_token_and_ca,
     #[ignore = "slow"]

@@ -1,11 +1,11 @@
 //! Tests of large bodies, streamed bodies and many concurrent requests.
 
-use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, affordable};
+use pico_support::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, affordable};
 use std::io::{self, Read};
 use std::sync::Barrier;
 use std::thread;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     a_hundred_megabytes_arrive_unchanged_in_each_direction,
     a_body_is_echoed_while_it_is_sent,
     server_sent_events_are_not_buffered,

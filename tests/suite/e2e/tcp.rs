@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Check, PATIENCE, Pattern, Process, Runtime, Server, TOKEN, affordable, closing_answer, until,
 };
 use serde_json::json;
@@ -15,13 +15,13 @@ use std::time::Duration;
 mod sockets {
     use super::{data_and_half_closes_cross_two_nodes, health_checks_do_not_reach_the_service};
 
-    pico_sim::on_each_runtime!(
+    pico_support::on_each_runtime!(
         data_and_half_closes_cross_two_nodes,
         health_checks_do_not_reach_the_service
     );
 }
 
-pico_sim::once!(
+pico_support::once!(
     a_reset_or_a_dead_process_resets_both_ends,
     tcp_connections_are_not_bound_by_the_request_stream_limit,
     revoking_a_token_resets_its_connections,
@@ -101,7 +101,7 @@ fn health_checks_do_not_reach_the_service(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     // A check becomes visible if the agent is suspended in the middle of it, so allow for retries.
     until("a check that the service does not see", || {
-        let service = TcpListener::bind(pico_sim::e2e::reserved_address()).unwrap();
+        let service = TcpListener::bind(pico_support::e2e::reserved_address()).unwrap();
         service.set_nonblocking(true).unwrap();
         let (addr, url) = (service.local_addr().unwrap(), format!("http://{}", server.upstream));
         let args = ["agent", "tcp", "db", &addr.to_string(), "--connect.url", &url];

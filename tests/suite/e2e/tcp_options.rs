@@ -2,11 +2,11 @@
 #![cfg(target_os = "linux")]
 
 use crate::wire::stage;
-use pico_sim::e2e::{Client, Pair, until, until_some};
+use pico_support::e2e::{Client, Pair, until, until_some};
 use std::io;
 use std::thread;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     client_and_service_connections_have_tcp_keepalive_enabled,
     slow_half_closed_client_stays_connected_with_a_small_send_queue,
 );

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Process, Runtime, dead_address, skip_without, until};
+use pico_support::e2e::{Process, Runtime, dead_address, skip_without, until};
 use rustix::fd::OwnedFd;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
@@ -13,7 +13,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::Command;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     server_drains_when_its_terminal_closes_with_or_without_tls,
     terminal_echo_is_restored_after_sigterm_and_sigquit,
     an_agent_in_the_background_does_not_draw_over_its_terminal,

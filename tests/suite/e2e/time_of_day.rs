@@ -2,12 +2,12 @@
 #![cfg(target_os = "linux")]
 
 use crate::tokens::{Folder, KEY, own};
-use pico_sim::e2e::{Pair, Server, Service, skip_without, until};
+use pico_support::e2e::{Pair, Server, Service, skip_without, until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-pico_sim::once!(
+pico_support::once!(
     #[ignore = "slow"]
     tokens_are_verified_again_after_a_wall_clock_jump,
 );

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{Authority, Pair};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Check, Client, Head, PATIENCE, Pattern, Runtime, Server, Service, Upgrades, until,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -14,7 +14,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pico_sim::once!(
+pico_support::once!(
     https_request_is_forwarded_with_x_forwarded_proto_https,
     bodies_of_100_mb_arrive_intact_in_both_directions,
     websocket_works_over_tls,

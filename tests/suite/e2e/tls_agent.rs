@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{self, Authority};
-use pico_sim::e2e::{PATIENCE, Pair, Process, Server, Service, behind_time};
+use pico_support::e2e::{PATIENCE, Pair, Process, Server, Service, behind_time};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use std::io::{Read as _, Write as _};
@@ -11,9 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
-pico_sim::on_each_pair!(agent_connects_to_the_server_and_the_service_over_tls);
+pico_support::on_each_pair!(agent_connects_to_the_server_and_the_service_over_tls);
 
-pico_sim::once!(
+pico_support::once!(
     clients_and_agents_share_one_port,
     a_fixed_host_header_is_the_default_for_sni,
     route_leads_to_an_https_service,

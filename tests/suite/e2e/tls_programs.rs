@@ -3,7 +3,7 @@
 #![cfg(unix)]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Head, Process, Runtime, Server, Service, reserved_address, skip_without, until,
 };
 use std::io::{BufReader, Read as _, Write as _};
@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-pico_sim::once!(
+pico_support::once!(
     curl_python_node_and_openssl_clients_interoperate,
     nginx_works_as_front_proxy_and_as_service,
     haproxy_works_as_front_proxy_and_as_service,

@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Ended, Runtime, Server};
+use pico_support::e2e::{Ended, Runtime, Server};
 use std::path::PathBuf;
 
-pico_sim::once!(
+pico_support::once!(
     status_command_connects_to_the_admin_port_with_mtls,
     status_command_reports_tls_errors_in_one_line,
 );

@@ -3,7 +3,7 @@
 #![cfg(unix)]
 
 use crate::kit::{Authority, Client};
-use pico_sim::e2e::{Agent, Head, Load, Local, Pace, Pair, Process, Service};
+use pico_support::e2e::{Agent, Head, Load, Local, Pace, Pair, Process, Service};
 use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 
-pico_sim::once!(
+pico_support::once!(
     #[ignore = "slow"]
     rolling_switch_to_tls_loses_no_request,
 );

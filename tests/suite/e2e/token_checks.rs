@@ -3,10 +3,10 @@
 use super::tokens::{Folder, KEY, now, own};
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-use pico_sim::e2e::{Client, Runtime, Server};
+use pico_support::e2e::{Client, Runtime, Server};
 use serde_json::{Value, json};
 
-pico_sim::once!(token_must_pass_every_check, admin_token_has_only_the_scope_that_it_was_given);
+pico_support::once!(token_must_pass_every_check, admin_token_has_only_the_scope_that_it_was_given);
 
 /// The first byte of the cluster's key, of the key of the rules, and of an unknown key.
 const OWN: u8 = 0;

@@ -5,15 +5,15 @@ use crate::issuer::{Signer, Source};
 use data_encoding::BASE64URL_NOPAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use pico_io::sys::clock::Clock;
-use pico_sim::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
+use pico_support::e2e::{Agent, Client, Pair, Process, Runtime, Server, Service, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-pico_sim::on_each_pair!(tunnel_closes_when_its_token_expires_and_reopens_with_a_new_token);
+pico_support::on_each_pair!(tunnel_closes_when_its_token_expires_and_reopens_with_a_new_token);
 
-pico_sim::once!(
+pico_support::once!(
     jwt_signature_issuer_audience_and_expiry_are_verified,
     jwks_is_cached_and_refetched_for_an_unknown_key_id,
     tokens_are_rejected_if_the_jwks_is_unavailable_invalid_or_empty,

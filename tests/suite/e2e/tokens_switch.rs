@@ -4,9 +4,9 @@
 
 use crate::tls_switch::{loads, restart_all};
 use crate::tokens::{Folder, KEY, own};
-use pico_sim::e2e::{Client, Local, Pair, Service};
+use pico_support::e2e::{Client, Local, Pair, Service};
 
-pico_sim::once!(rolling_switch_to_token_authentication_loses_no_request);
+pico_support::once!(rolling_switch_to_token_authentication_loses_no_request);
 
 fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("service"));

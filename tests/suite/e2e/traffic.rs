@@ -2,11 +2,11 @@
 
 use crate::access::log_in;
 use crate::tokens::Folder;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Ended, Head, Runtime, Scripted, Server, Service, dead_address, until, until_some,
 };
 
-pico_sim::once!(
+pico_support::once!(
     any_node_diagnoses_dead_slow_and_failing_services,
     client_is_named_by_the_agent_and_by_every_node,
     only_accepted_passwords_name_their_users,

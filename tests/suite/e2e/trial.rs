@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use crate::tokens::{Folder, KEY};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Local, PATIENCE, Process, Runtime, Server, Service, TOKEN, configure_network, until_slowly,
     until_some,
 };
@@ -11,7 +11,7 @@ use socket2::{Domain, Socket, Type};
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-pico_sim::once!(
+pico_support::once!(
     trial_server_serves_undeclared_endpoints_only_to_its_own_machine,
     bare_server_accepts_agents_of_other_machines_only_at_an_explicit_address,
     any_setting_that_could_protect_or_publish_a_site_ends_the_trial,

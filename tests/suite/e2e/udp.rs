@@ -3,7 +3,7 @@
 #![cfg(target_os = "linux")]
 
 use super::tokens::Folder;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Browser, Client, Process, Runtime, Server, Service, TOKEN, dead_address, listening, until,
     until_some,
 };
@@ -11,7 +11,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     datagrams_of_any_size_return_whole_from_the_called_address,
     a_flow_passes_two_nodes_and_moves_when_its_agent_stops,
     a_name_switches_to_the_address_of_the_service,
@@ -24,7 +24,7 @@ mod status {
         failed_flow_is_not_shown_as_an_http_request, open_flows_and_connections_are_recent_clients,
     };
 
-    pico_sim::once!(
+    pico_support::once!(
         failed_flow_is_not_shown_as_an_http_request,
         open_flows_and_connections_are_recent_clients,
     );

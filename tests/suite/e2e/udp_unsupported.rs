@@ -7,13 +7,13 @@ use pico_io::run::{agent, server};
 use pico_runtime_tokio::Tokio;
 use pico_shell::Platform;
 use pico_shell::platform::Datagrams;
-use pico_sim::e2e::{Client, Runtime, Service, dead_address, reserved_address, until};
+use pico_support::e2e::{Client, Runtime, Service, dead_address, reserved_address, until};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::{io, thread};
 
-pico_sim::once!(
+pico_support::once!(
     node_with_a_fixed_udp_port_fails_to_start,
     agent_with_a_udp_listener_fails_to_start,
     public_udp_port_is_reported_as_failed_while_http_works,

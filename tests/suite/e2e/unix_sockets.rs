@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Head, Pair, Process, Runtime, Server, Service, reserved_address, until,
 };
 use socket2::SockRef;
@@ -12,7 +12,7 @@ use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::{fs, process, thread};
 
-pico_sim::on_each_runtime!(
+pico_support::on_each_runtime!(
     http_routes_and_health_checks_reach_sockets,
     tcp_connection_reaches_a_socket,
     requests_wait_for_a_socket_with_a_full_backlog,

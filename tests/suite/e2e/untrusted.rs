@@ -1,11 +1,11 @@
 //! Tests of the defenses against DNS rebinding, and of the escaping of untrusted text in output.
 
 use crate::tokens::{Folder, KEY, now, sign};
-use pico_sim::e2e::{Client, Process, Runtime, Server};
+use pico_support::e2e::{Client, Process, Runtime, Server};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
-pico_sim::once!(
+pico_support::once!(
     unauthenticated_loopback_ports_reject_unknown_host_names,
     text_from_tokens_is_escaped_in_all_output,
 );

@@ -4,12 +4,12 @@
 
 use crate::hostile::bare_agent;
 use crate::wire::stage;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Pair, Runtime, Scripted, Server, Service, closing_answer, until,
 };
 use std::net::SocketAddr;
 
-pico_sim::once!(
+pico_support::once!(
     ntlm_authenticated_connection_is_pinned_to_its_client,
     upgrade_by_post_switches_protocols_after_the_request_body,
     nonconforming_responses_from_legacy_devices_are_accepted,

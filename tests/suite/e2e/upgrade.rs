@@ -1,12 +1,12 @@
 //! Tests how upgraded streams close: one direction at a time with a FIN, or both at once with a
 //! reset. A FIN must arrive as a FIN, and a reset as a reset.
 
-use pico_sim::e2e::{Agent, PATIENCE, Pair, Server};
+use pico_support::e2e::{Agent, PATIENCE, Pair, Server};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
-pico_sim::on_each_pair!(
+pico_support::on_each_pair!(
     half_close_is_forwarded_from_either_side,
     all_data_arrives_before_the_fin,
     a_reset_by_either_end_arrives_as_a_reset,

@@ -4,7 +4,7 @@
 
 use crate::dns::Hosts;
 use crate::tokens::{KEY, own};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Https, Pebble, Runtime, Server, Service, reserved_address, skip_without, until,
 };
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, thread};
 
-pico_sim::once!(vendor_manages_a_customer_from_onboarding_to_removal);
+pico_support::once!(vendor_manages_a_customer_from_onboarding_to_removal);
 
 const HOST: &str = "api.customer.test";
 const NAME_SERVER: &str = "127.0.0.94";
@@ -144,7 +144,7 @@ impl Vendor {
     /// the previous change late.
     fn call(&self, line: &str, body: &Value) -> Value {
         self.turn.set((self.turn.get() + 1) % self.nodes.len());
-        pico_sim::e2e::until_some(line, || {
+        pico_support::e2e::until_some(line, || {
             let json = request(&self.nodes[self.turn.get()], &self.token, line, body);
             json.get("error").is_none().then_some(json)
         })

@@ -1,12 +1,12 @@
 //! Byte-level tests on the client's and the service's sockets. They cover ambiguous messages that
 //! could enable request smuggling, and data that must be forwarded unchanged.
 
-use pico_sim::e2e::{Agent, Client, Pair, Scripted, Server};
+use pico_support::e2e::{Agent, Client, Pair, Scripted, Server};
 use std::io::Read as _;
 use std::net::Shutdown;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     request_smuggling_headers_are_rejected_before_the_service,
     malformed_chunks_abort_the_request_and_close_the_connection,
     header_case_and_order_are_preserved_and_pico_headers_are_stripped,

@@ -83,7 +83,7 @@ fn fetch(entries: usize) -> Fetch {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(1000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(1000)))]
 
     #[test]
     fn replica_holds_a_log_prefix_under_any_delivery_order(

@@ -37,14 +37,14 @@
 mod kit;
 
 use kit::{Counters, Peer, run};
-use pico_sim::effort;
+use pico_support::effort;
 use std::ops::Range;
 use std::thread;
 
 #[test]
 fn independent_parser_agrees_on_accepted_and_forwarded_messages() {
     if Peer::start().is_none() {
-        return pico_sim::e2e::skip_without("python3");
+        return pico_support::e2e::skip_without("python3");
     }
     let numbers = numbers();
     let count = numbers.end - numbers.start;

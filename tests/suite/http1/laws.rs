@@ -211,7 +211,7 @@ fn odd_byte() -> impl Strategy<Value = u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(512)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(512)))]
 
     #[test]
     fn request_parsing_is_independent_of_read_boundaries(

@@ -160,7 +160,7 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(64)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(64)))]
 
     #[test]
     fn arbitrary_headers_round_trip_with_an_h2_client(

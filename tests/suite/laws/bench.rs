@@ -6,7 +6,7 @@ use pico_tests::bench::Load;
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::of(10, 100, 1000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::of(10, 100, 1000)))]
 
     #[test]
     fn load_generator_upholds_the_state_machine_invariants(

@@ -22,7 +22,7 @@ fn pieces() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(256)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(256)))]
 
     #[test]
     fn outbox_preserves_bytes_across_any_partial_reads(

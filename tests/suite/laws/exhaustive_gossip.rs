@@ -255,7 +255,7 @@ impl Net {
 
 #[test]
 fn leave_completes_under_any_packet_loss_and_no_peer_keeps_the_node_alive() {
-    for count in 2..=pico_sim::effort::of(2, 3, 3) {
+    for count in 2..=pico_support::effort::of(2, 3, 3) {
         let mut ends = [0, 0];
         let name = format!("farewells among {count}");
         exhaust::all(&name, PACKETS + 1, 10_000, |choices| {

@@ -333,7 +333,7 @@ fn search(name: &str, decisions: usize, faults: usize) {
 
 #[test]
 fn agent_reconnects_and_registers_once_after_any_two_faults() {
-    search("one agent, two faults", pico_sim::effort::of(8, DECISIONS, DECISIONS), 2);
+    search("one agent, two faults", pico_support::effort::of(8, DECISIONS, DECISIONS), 2);
 }
 
 #[test]

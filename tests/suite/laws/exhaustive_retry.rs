@@ -429,7 +429,7 @@ fn judge(world: &World, asked: &Asked) {
 
 #[test]
 fn request_gets_one_response_and_runs_twice_only_if_read_only() {
-    let steps = pico_sim::effort::of(2, 4, 4);
+    let steps = pico_support::effort::of(2, 4, 4);
     exhaust::all("one request, two upstreams", steps + 1, 500_000, |choices| play(choices, steps));
 }
 

@@ -4,7 +4,7 @@ use pico_laws::laws::{self, forward::Forward};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(500)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(500)))]
 
     #[test]
     fn tcp_forwarder_upholds_the_state_machine_invariants(

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 macro_rules! hold {
     ($($name:ident: $target:path,)*) => {
         proptest! {
-            #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(200)))]
+            #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(200)))]
             $(
                 #[test]
                 fn $name(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {

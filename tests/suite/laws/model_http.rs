@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(20_000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(20_000)))]
 
     #[test]
     fn http1_parsing_agrees_with_the_reference_parser(

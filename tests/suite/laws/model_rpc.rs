@@ -4,7 +4,7 @@ use pico_laws::fuzz;
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(4000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(4000)))]
 
     #[test]
     fn connected_rpc_machines_match_the_reference_model(

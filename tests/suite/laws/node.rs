@@ -5,7 +5,7 @@ use pico_laws::laws::{self, node::Node};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(1000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(1000)))]
 
     #[test]
     fn node_upholds_the_state_machine_invariants(

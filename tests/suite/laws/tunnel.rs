@@ -4,7 +4,7 @@ use pico_laws::laws::{self, tunnel::Tunnel};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(3000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(3000)))]
 
     #[test]
     fn tunnel_upholds_the_state_machine_invariants(

@@ -4,7 +4,7 @@ use pico_laws::laws::{self, worker::Worker};
 use proptest::prelude::*;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(1000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(1000)))]
 
     #[test]
     fn worker_upholds_the_state_machine_invariants(

@@ -3,7 +3,7 @@
 use crate::library::kit::{File, guarded, run, token};
 use pico::testing::Cluster;
 use pico::{Client, ErrorKind, Event, Server};
-use pico_sim::e2e::dead_address;
+use pico_support::e2e::dead_address;
 use std::time::Duration;
 
 #[test]

@@ -13,7 +13,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use pico::testing::Cluster;
 use pico::{Listener, PeerAddr, Server};
 use pico_io::sys::clock::Clock;
-use pico_sim::e2e::{PATIENCE, isolated};
+use pico_support::e2e::{PATIENCE, isolated};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};

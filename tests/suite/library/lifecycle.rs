@@ -89,7 +89,7 @@ fn replacing_an_instance_runs_each_request_once() {
         };
         let mut instance = start().await;
         let mut load = Load::start(cluster.addr());
-        for _ in 0..pico_sim::effort::of(10, 10, 200) {
+        for _ in 0..pico_support::effort::of(10, 10, 200) {
             load.wait_for_responses().await;
             drop(std::mem::replace(&mut instance, start().await));
         }
@@ -213,17 +213,17 @@ fn clients_leave_no_threads_descriptors_or_signal_handlers_behind() {
     run(async {
         if std::env::var_os("PICO_TEST_IN_PROCESS").is_none() {
             // Other tests share this process.
-            return pico_sim::e2e::skip_without("namespaces");
+            return pico_support::e2e::skip_without("namespaces");
         }
         let (before, handlers) = (usage(), status("SigCgt:"));
         let cluster = Cluster::start(1).await.unwrap();
-        for _ in 0..pico_sim::effort::of(100, 100, 1000) {
+        for _ in 0..pico_support::effort::of(100, 100, 1000) {
             let client = cluster.client().build().unwrap();
             let mut listener = client.listen_tcp("db").await.unwrap();
             tokio::try_join!(client.connect("db"), listener.accept()).unwrap();
         }
         drop(cluster);
-        pico_sim::e2e::until("everything is released", || usage() == before);
+        pico_support::e2e::until("everything is released", || usage() == before);
         assert_eq!(status("SigCgt:"), handlers);
     });
 }

@@ -6,7 +6,7 @@ use pico_io::embed;
 use pico_io::embed::{ClientOptions, EndpointOptions, Protocol};
 use pico_io::transport::tls::SuppliedTls;
 use pico_runtime_async_std::AsyncStd;
-use pico_sim::e2e::PATIENCE;
+use pico_support::e2e::PATIENCE;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
@@ -136,7 +136,7 @@ fn forward_tcp_exposes_a_local_port_and_connect_can_use_another_url() {
 #[test]
 fn streams_work_on_async_std() {
     use async_std::io::{ReadExt, WriteExt};
-    pico_sim::e2e::isolated(|| {
+    pico_support::e2e::isolated(|| {
         async_std::task::block_on(async {
             let cluster = Cluster::start(1).await.unwrap();
             // With both features, the client's own thread uses tokio. Start one on async-std too.

@@ -17,7 +17,7 @@
 //! An HTML comment in a page is a setup command that is hidden from readers.
 #![cfg(unix)]
 
-use pico_sim::e2e::{Process, TOKIO, skip_without};
+use pico_support::e2e::{Process, TOKIO, skip_without};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;

@@ -5,14 +5,14 @@
 //! test --workspace --test project released`. Removing a line is a breaking change.
 
 use pico_core::Reason;
-use pico_sim::e2e::{Client, Runtime, Server, UNLISTED_COMMANDS};
-use pico_sim::scrape;
+use pico_support::e2e::{Client, Runtime, Server, UNLISTED_COMMANDS};
+use pico_support::scrape;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
 
-pico_sim::once!(released_flags_keys_metrics_paths_and_error_codes_still_exist);
+pico_support::once!(released_flags_keys_metrics_paths_and_error_codes_still_exist);
 
 fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Runtime) {
     let mut now = BTreeSet::new();
@@ -59,7 +59,7 @@ fn commands_and_flags(on: &Runtime, command: &[&str]) -> Vec<String> {
     let lines = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
     let flags = lines.filter_map(|line| line.split([' ', '=', '[']).find(|w| w.starts_with("--")));
     let mut found: Vec<String> = flags.map(|flag| format!("flag {name} {flag}")).collect();
-    for subcommand in pico_sim::e2e::listed_commands(&help) {
+    for subcommand in pico_support::e2e::listed_commands(&help) {
         let command = [command, &[subcommand]].concat();
         found.push(format!("command {}", command.join(" ")));
         found.extend(commands_and_flags(on, &command));

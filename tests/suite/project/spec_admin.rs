@@ -10,8 +10,8 @@ use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::TlsError;
 use pico_core::node::Message;
 use pico_core::{Machine as _, UnixTime};
-use pico_sim::scrape::{self, Family};
-use pico_sim::table;
+use pico_support::scrape::{self, Family};
+use pico_support::table;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 

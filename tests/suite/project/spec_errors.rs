@@ -1,7 +1,7 @@
 //! Checks that `spec/errors.md`, `openapi.json` and the Go client match [`Reason`].
 
 use pico_core::Reason;
-use pico_sim::table;
+use pico_support::table;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Checks that `spec/limits.md` matches [`Limits`].
 
 use pico_core::Limits;
-use pico_sim::table;
+use pico_support::table;
 use std::time::Duration;
 
 /// The value of a limit in `spec/limits.md`: a count or a duration.

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use pico_core::internal::api::problems::{Class, Kind, Problem, Severity};
-use pico_sim::table;
+use pico_support::table;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 

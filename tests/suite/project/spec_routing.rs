@@ -3,7 +3,7 @@
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::routing::{PublicUrl, endpoint_of};
-use pico_sim::table;
+use pico_support::table;
 
 struct Case {
     name: String,

@@ -1,7 +1,7 @@
 //! Checks the lists of a rule's keys in the specification against the table in the code.
 
 use pico_core::internal::rules::{KEYS, RuleKeys};
-use pico_sim::table;
+use pico_support::table;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -362,7 +362,7 @@ fn fed(mut machine: Tunnel, bytes: &[u8], cuts: &[usize]) -> (Vec<Action<u64>>, 
 proptest! {
     #![proptest_config(ProptestConfig {
         failure_persistence: None,
-        ..ProptestConfig::with_cases(pico_sim::effort::cases(256))
+        ..ProptestConfig::with_cases(pico_support::effort::cases(256))
     })]
 
     #[test]

@@ -12,7 +12,7 @@ use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record};
 use pico_core::log_event::{AgentState, LogEvent};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, UnixTime};
-use pico_sim::table;
+use pico_support::table;
 use serde_json::json;
 use std::time::Duration;
 

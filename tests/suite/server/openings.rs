@@ -7,7 +7,7 @@
 use crate::server::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use crate::server::inherit::PASSWORD;
 use crate::server::kit::seed;
-use pico_sim::effort;
+use pico_support::effort;
 use serde_json::Value;
 use std::time::Duration;
 

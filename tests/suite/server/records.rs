@@ -8,7 +8,7 @@ use pico_core::internal::records::{
 };
 use pico_core::node::RecordBatch;
 use pico_core::{Instant, Machine as _, Rng, Seed, UnixTime};
-use pico_sim::table;
+use pico_support::table;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

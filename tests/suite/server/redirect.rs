@@ -3,7 +3,7 @@
 
 use crate::server::kit::{Rig, default_config};
 use pico_core::host::Port;
-use pico_sim::table;
+use pico_support::table;
 
 fn rig(port: u16) -> Rig {
     Rig::with(1, |config| config.https_port = Some(port))

@@ -174,7 +174,7 @@ fn every_described_route_has_an_expectation() {
         let segments = target.split('?').next().unwrap().split('/');
         segments.map(|it| if it.starts_with('{') { "{}" } else { it }).collect::<Vec<_>>().join("/")
     };
-    let api: Value = serde_json::from_str(&pico_sim::table::page("openapi.json")).unwrap();
+    let api: Value = serde_json::from_str(&pico_support::table::page("openapi.json")).unwrap();
     for (path, item) in api["paths"].as_object().unwrap() {
         let operations = item.as_object().unwrap().iter();
         for (method, _) in operations.filter(|(_, it)| it.get("responses").is_some()) {

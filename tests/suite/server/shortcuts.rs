@@ -15,7 +15,7 @@ use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
 use pico_core::{Limits, Reason, rpc};
-use pico_sim::table;
+use pico_support::table;
 use std::time::Duration;
 
 const DIRECT: &str = "0000000000000001 0000000000000002";

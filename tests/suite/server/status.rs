@@ -7,7 +7,7 @@ use pico_core::host::Port;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
 use pico_core::{Limits, Machine as _, Reason};
-use pico_sim::scrape;
+use pico_support::scrape;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;

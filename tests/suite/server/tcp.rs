@@ -24,7 +24,7 @@ use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
 use pico_core::rpc::{Reset, StreamEvent};
-use pico_sim::table;
+use pico_support::table;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

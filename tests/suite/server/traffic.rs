@@ -17,7 +17,7 @@ use pico_core::routing::{RouteChange, Target};
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Machine as _, Reason};
 use pico_io::sys::clock::Clock;
-use pico_sim::scrape;
+use pico_support::scrape;
 use serde_json::{Value, json};
 use std::time::Duration;
 

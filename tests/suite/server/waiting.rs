@@ -9,7 +9,7 @@ use crate::server::management_kit::{backup, call, managed, node, ok, send};
 use pico_core::host::{Address, Port};
 use pico_core::log_event::LogEvent;
 use pico_core::node::{Message, NodeConfig, StoredState};
-use pico_sim::effort;
+use pico_support::effort;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;

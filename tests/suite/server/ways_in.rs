@@ -14,7 +14,7 @@ use pico_core::internal::rules::NetworkSet;
 use pico_core::quotas::Quota;
 use pico_core::routing::Hosts;
 use pico_sim::case::{QUOTAS, TcpWay};
-use pico_sim::table;
+use pico_support::table;
 use std::sync::Arc;
 use std::time::Duration;
 

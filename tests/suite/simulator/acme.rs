@@ -2,7 +2,7 @@
 
 use pico_core::internal::acme::{ChallengeType, Status};
 use pico_sim::acme::{Cluster, DAY, HOUR, MINUTE, Policy, run_with_faults};
-use pico_sim::effort;
+use pico_support::effort;
 
 pub(crate) const NAME: &str = "example.com";
 

@@ -127,7 +127,7 @@ fn requests_finish_without_corruption_under_faults() {
 
 #[test]
 fn requests_end_as_planned_through_a_load_balancer() {
-    for number in 0..pico_sim::effort::of(10, 100, 100) {
+    for number in 0..pico_support::effort::of(10, 100, 100) {
         let scene = Scene { balanced: true, ..Scene::new(load(), Calm) };
         let play = scene.play(number);
         check_without_faults(number, &play);
@@ -140,7 +140,7 @@ fn requests_end_as_planned_through_a_load_balancer() {
 
 #[test]
 fn requests_through_a_load_balancer_finish_without_corruption_under_faults() {
-    for number in 0..pico_sim::effort::of(4, 40, 200) {
+    for number in 0..pico_support::effort::of(4, 40, 200) {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(10)) }.play(number);
         check_with_faults(number, &play);
     }

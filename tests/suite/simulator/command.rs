@@ -1,6 +1,6 @@
 //! Tests of the `pico-sim` command line, with both text and JSON output.
 
-use pico_sim::effort;
+use pico_support::effort;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

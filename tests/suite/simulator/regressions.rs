@@ -1,7 +1,7 @@
 //! Regression tests: replays the saved cases that once violated an invariant.
 
 use pico_sim::case::Case;
-use pico_sim::effort;
+use pico_support::effort;
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 use std::fs;

@@ -7,7 +7,7 @@ use crate::simulator::kit::{
 use core::time::Duration;
 use pico_core::Instant;
 use pico_sim::case::{Case, Fault, Kind, Role, Span, TcpWay};
-use pico_sim::effort;
+use pico_support::effort;
 use pico_sim::run::Run;
 
 const RESTART_AT: Span = Span::secs(20);

@@ -7,7 +7,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::log_event::LogEvent;
 use pico_sim::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
-use pico_sim::effort;
+use pico_support::effort;
 use pico_sim::run::Run;
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //! reach every coverage point.
 
 use pico_sim::case::{Case, Swarm};
-use pico_sim::effort;
+use pico_support::effort;
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 use pico_sim::scenario;

@@ -4,7 +4,8 @@ use pico_sim::actors::tcp::TcpOutcome;
 use pico_sim::case::{Case, Fault, Role, Span, Swarm};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
-use pico_sim::{effort, scenario};
+use pico_sim::scenario;
+use pico_support::effort;
 use std::path::Path;
 
 fn count(run: &Run, ids: impl Fn(u64) -> bool, outcome: &TcpOutcome) -> usize {

@@ -2,7 +2,7 @@
 //! fresh.
 
 use core::time::Duration;
-use pico_sim::effort;
+use pico_support::effort;
 use pico_sim::run::transfer::{Comparison, Hop, Protocol, Sender, Transfer};
 use std::sync::Mutex;
 

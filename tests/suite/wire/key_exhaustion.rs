@@ -16,7 +16,7 @@ use pico_io::sys::{clock::Clock, listen};
 use pico_io::transport::stream::{DialProfile, TransportFactory};
 use pico_io::transport::tls::{Profile, TlsPort};
 use pico_shell::{LogSink, Platform};
-use pico_sim::e2e::{Client, Head, PATIENCE, Service};
+use pico_support::e2e::{Client, Head, PATIENCE, Service};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::version::TLS12;
@@ -31,7 +31,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
-pico_sim::on_each_platform!(
+pico_support::on_each_platform!(
     client_gets_connection_close_before_the_tls_key_is_exhausted,
     tunnel_is_replaced_before_the_tls_key_of_the_node_is_exhausted,
     tunnel_is_replaced_before_the_tls_key_of_the_agent_is_exhausted,

@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use pico_core::internal::client_hello::{self, HELLO_MAX};
 use pico_core::internal::proxy_protocol::{self, Addresses, Error, encode_v1, encode_v2};
 use pico_laws::fuzz;
-use pico_sim::table;
+use pico_support::table;
 
 /// Returns the name, the input and the expected result of each case in a file of vectors.
 fn cases(file: &str) -> Vec<(String, Vec<u8>, String)> {

@@ -297,7 +297,7 @@ fn speak(pair: &mut Pair, say: Say, we: &mut Vec<Heard>, they: &mut Vec<Heard>) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(150)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(150)))]
 
     #[test]
     fn messages_round_trip_with_tungstenite(
@@ -374,7 +374,7 @@ fn any_frame() -> impl Strategy<Value = (FrameHeader, Vec<u8>, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(pico_sim::effort::cases(1000)))]
+    #![proptest_config(ProptestConfig::with_cases(pico_support::effort::cases(1000)))]
 
     #[test]
     fn tungstenite_accepts_every_frame_that_pico_accepts(

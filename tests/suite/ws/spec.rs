@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::ws::{self, Action, Input, Kind, Role, handshake};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
-use pico_sim::table;
+use pico_support::table;
 use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);

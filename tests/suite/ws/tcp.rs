@@ -54,7 +54,7 @@ fn next_event(stream: &mut Stream, clean: bool) -> Option<String> {
 
 #[test]
 fn tcp_over_websocket_matches_the_test_vectors() {
-    let text = pico_sim::table::page("vectors/tcp.txt");
+    let text = pico_support::table::page("vectors/tcp.txt");
     let cases: Vec<_> = text.split("\n\n").filter(|case| !case.starts_with('#')).collect();
     assert!(cases.len() >= 10);
     for case in cases {

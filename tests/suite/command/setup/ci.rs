@@ -1,12 +1,12 @@
 //! Jobs that have only an invite in a variable, and no profile.
 
 use super::{Machine, Run};
-use pico_sim::e2e::{Client, Process, Runtime, Service, skip_without};
+use pico_support::e2e::{Client, Process, Runtime, Service, skip_without};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     invite_in_a_variable_supplies_the_url_the_token_and_the_ca,
     ca_of_an_invite_is_trusted_only_for_its_server,
     documented_script_waits_for_the_url_or_fails,

@@ -1,11 +1,11 @@
 //! Commands ask first, or fail, if they look mistaken (`spec/commands.md`).
 
 use super::{Machine, Run};
-use pico_sim::e2e::{Process, Runtime, Server, dead_address, until};
+use pico_support::e2e::{Process, Runtime, Server, dead_address, until};
 use serde_json::json;
 use std::fs;
 
-pico_sim::once!(
+pico_support::once!(
     mistyped_name_changes_nothing_unless_it_is_confirmed,
     signed_invite_takes_no_name_of_another_user,
     user_loses_no_names_without_confirmation,

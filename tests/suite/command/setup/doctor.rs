@@ -1,7 +1,7 @@
 //! `pico doctor`, with a mock DNS server.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Head, Pebble, Process, Runtime, Scripted, configure_network, dead_address, reserved_address,
     until,
 };
@@ -10,7 +10,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 use std::{fs, thread};
 
-pico_sim::once!(
+pico_support::once!(
     working_setup_passes_on_the_server_and_on_the_client,
     probes_are_absent_from_the_lists_of_requests,
     each_missing_dns_record_is_reported,

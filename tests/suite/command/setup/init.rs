@@ -1,14 +1,14 @@
 //! `pico init`.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{Runtime, configure_network, hide_profiles};
+use pico_support::e2e::{Runtime, configure_network, hide_profiles};
 use pico_sim::init;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     doctor_reports_that_visitors_appear_as_the_web_server,
     a_tilde_in_a_path_is_the_home_directory,
     cert_server_prints_the_line_for_an_existing_configuration,
@@ -265,7 +265,7 @@ fn doctor_reports_that_visitors_appear_as_the_web_server(on: &'static Runtime) {
     let file = fs::read_to_string(host.path("pico.yaml")).unwrap();
     assert!(file.contains("forwarded-for: client"), "{file}");
     fs::write(host.path("pico.yaml"), file.replace("forwarded-for: client", "")).unwrap();
-    let run = host.run(&format!("doctor --dns-server {}", pico_sim::e2e::dead_address()));
+    let run = host.run(&format!("doctor --dns-server {}", pico_support::e2e::dead_address()));
     assert!(run.code == Some(1) && run.out.contains("forwarded-for: client"), "{run:?}");
 }
 

@@ -2,12 +2,12 @@
 
 use super::service::link_stub;
 use super::{Machine, Run};
-use pico_sim::e2e::{Process, Runtime, skip_without};
+use pico_support::e2e::{Process, Runtime, skip_without};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     the_latest_or_a_named_version_is_installed,
     a_failure_keeps_the_installed_binary,
     a_truncated_script_does_nothing,

@@ -1,14 +1,14 @@
 //! `pico invite`, and what a user and an operator can then do without flags.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Process, Runtime, Server, Service, configure_network, reserved_address, until,
     until_some,
 };
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
-pico_sim::once!(
+pico_support::once!(
     an_invited_user_exposes_a_service_under_a_stable_name,
     invite_token_allows_only_the_users_endpoints_until_revoked,
     running_agent_follows_only_a_login_of_the_same_user,

@@ -1,11 +1,11 @@
 //! The commands that call the management API (`spec/commands.md`).
 
 use super::{Machine, Run};
-use pico_sim::e2e::{Client, Runtime, Server, until_slowly};
+use pico_support::e2e::{Client, Runtime, Server, until_slowly};
 use serde_json::{Value, json};
 use std::fs;
 
-pico_sim::once!(
+pico_support::once!(
     tenant_commands_change_only_the_named_settings,
     rule_set_keeps_the_restrictions_that_it_does_not_name,
     command_that_changes_nothing_says_so,

@@ -14,7 +14,7 @@ mod profiles;
 mod service;
 mod web_server;
 
-use pico_sim::e2e::{Process, Runtime, Server, dead_address, listening, reserved_address};
+use pico_support::e2e::{Process, Runtime, Server, dead_address, listening, reserved_address};
 use std::fs;
 use std::io::Write as _;
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 
 use super::Machine;
 use super::doctor::{DOMAIN, WILDCARD, checks, dns, doctor, fails};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Client, Process, Runtime, Server, Service, listening, reserved_address, until, until_slowly,
 };
 use serde_json::Value;
@@ -15,9 +15,9 @@ use std::time::Duration;
 mod driver {
     use super::port_carries_tcp_and_udp_until_it_is_deleted;
 
-    pico_sim::on_each_runtime!(port_carries_tcp_and_udp_until_it_is_deleted);
+    pico_support::on_each_runtime!(port_carries_tcp_and_udp_until_it_is_deleted);
 }
-pico_sim::once!(
+pico_support::once!(
     port_of_an_agent_closes_without_the_flag_or_the_key,
     port_opens_on_each_node_that_can_bind_it,
     flag_is_refused_where_it_cannot_work,

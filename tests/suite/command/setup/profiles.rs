@@ -4,11 +4,11 @@ use super::{Machine, Run, setting};
 use pico_io::parse::invite::{
     self, ADMIN_TOKEN_TAG, ADMIN_URL_TAG, PROXY_URL_TAG, TOKEN_TAG, URL_TAG,
 };
-use pico_sim::e2e::{Process, Runtime, Scripted};
+use pico_support::e2e::{Process, Runtime, Scripted};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pico_sim::once!(
+pico_support::once!(
     profile_that_could_not_be_loaded_is_not_saved,
     the_sample_invite_yields_the_sample_profile,
     a_bad_invite_is_refused_without_being_shown,

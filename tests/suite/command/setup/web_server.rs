@@ -5,7 +5,7 @@
 
 use super::doctor::{A, DELEGATION, DOMAIN, WILDCARD, checks, dns, doctor, fails};
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Agent, Client, Head, Pattern, Pebble, Process, Runtime, Server, Service, configure_network,
     skip_without, until,
 };
@@ -16,7 +16,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-pico_sim::once!(
+pico_support::once!(
     pico_runs_behind_nginx,
     pico_runs_behind_caddy,
     another_web_server_keeps_its_ports,

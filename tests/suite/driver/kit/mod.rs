@@ -247,7 +247,7 @@ where
     H::Letter: Send,
     F: FnOnce(Clock) -> H + Send + 'static,
 {
-    let bound = listen::bind(pico_sim::e2e::reserved_address()).unwrap();
+    let bound = listen::bind(pico_support::e2e::reserved_address()).unwrap();
     drive_at::<P, _, _>(&[(Port::Proxy, bound)], hosts, stop)
 }
 

@@ -6,7 +6,7 @@ use super::visitor::Visitor;
 use super::{logs, wait_for_discovery};
 use crate::kit::Authority;
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Browser, Head, Process, Runtime, Server, skip_without, until};
+use pico_support::e2e::{Agent, Browser, Head, Process, Runtime, Server, skip_without, until};
 use std::error::Error;
 use std::io::{BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use tungstenite::WebSocket;
 use tungstenite::handshake::derive_accept_key;
 use tungstenite::protocol::Role;
 
-pico_sim::once!(browser_logs_in_across_two_nodes_with_two_tabs);
+pico_support::once!(browser_logs_in_across_two_nodes_with_two_tabs);
 
 const RULES: &str = "\
 - { endpoint: shop, hosts: [shop.test], access: login, allow: ['group:support'] }

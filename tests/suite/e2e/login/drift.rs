@@ -2,10 +2,10 @@
 
 use super::Rig;
 use super::provider::SECRET;
-use pico_sim::e2e::{Client, Runtime, Server, until};
+use pico_support::e2e::{Client, Runtime, Server, until};
 use serde_json::{Value, json};
 
-pico_sim::once!(nodes_compare_the_meaning_of_their_login_settings);
+pico_support::once!(nodes_compare_the_meaning_of_their_login_settings);
 
 fn nodes_compare_the_meaning_of_their_login_settings(on: &'static Runtime) {
     let mut rig = Rig::new(on);

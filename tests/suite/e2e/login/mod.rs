@@ -11,12 +11,12 @@ use crate::revoke::operate;
 use crate::tokens::{Folder, KEY, now};
 use jsonwebtoken::Algorithm;
 use pico_io::login::claims::verified_email;
-use pico_sim::e2e::{Agent, Response, Runtime, Server, Service, Upgrades, until};
+use pico_support::e2e::{Agent, Response, Runtime, Server, Service, Upgrades, until};
 use provider::{CLIENT_ID, CONFIDENTIAL, ClientAuth, Mode, Provider, SECRET, merge};
 use serde_json::{Value, json};
 use visitor::{NAVIGATION, Visitor};
 
-pico_sim::once!(
+pico_support::once!(
     login_spans_two_nodes_and_survives_a_restart_without_the_provider,
     removing_access_closes_websockets_on_all_nodes,
     agent_applies_its_own_list_behind_another_node,

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use jsonwebtoken::Algorithm;
 use percent_encoding::percent_decode_str;
-use pico_sim::e2e::Head;
+use pico_support::e2e::Head;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read as _, Write as _};

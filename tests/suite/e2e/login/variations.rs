@@ -3,10 +3,10 @@
 use super::provider::ClientAuth;
 use super::visitor::Visitor;
 use super::{Rig, SHOP, identity, logs, received};
-use pico_sim::e2e::{Agent, Runtime};
+use pico_support::e2e::{Agent, Runtime};
 use serde_json::json;
 
-pico_sim::once!(
+pico_support::once!(
     node_finds_the_client_authentication_that_the_provider_accepts,
     operator_can_trust_unverified_addresses,
     groups_can_be_nested_or_an_object_and_their_loss_is_reported,

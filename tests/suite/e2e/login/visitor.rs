@@ -1,7 +1,7 @@
 //! A minimal browser: it navigates, keeps cookies per host, and follows the redirects of a login.
 
 use super::provider::Provider;
-use pico_sim::e2e::{Client, Response, Server};
+use pico_support::e2e::{Client, Response, Server};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 

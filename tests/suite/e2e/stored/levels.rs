@@ -3,7 +3,7 @@
 
 use super::{Files, register, stop};
 use data_encoding::BASE64;
-use pico_sim::e2e::{Head, PATIENCE, Process, Runtime, Server, until};
+use pico_support::e2e::{Head, PATIENCE, Process, Runtime, Server, until};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use serde_json::json;
@@ -13,7 +13,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-pico_sim::once!(
+pico_support::once!(
     state_and_endpoints_file_admit_the_same_clients_after_each_start,
     state_of_level_3_keeps_its_meaning_without_the_key,
     restored_backup_admits_the_same_clients,

@@ -5,7 +5,7 @@ use super::server::At;
 use super::way::{Way, code, request, status};
 use pico_core::id::ConnId;
 use pico_core::node::NodeConfig;
-use pico_sim::table;
+use pico_support::table;
 use std::time::Duration;
 
 /// An event that interrupts an exchange.

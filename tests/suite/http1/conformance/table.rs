@@ -1,6 +1,6 @@
 //! Checks that the table in `requirements.txt` covers every relevant RFC section.
 
-use pico_sim::table;
+use pico_support::table;
 use std::collections::BTreeSet;
 
 /// The sections of RFC 9110 and RFC 9112 that contain requirements for an intermediary.

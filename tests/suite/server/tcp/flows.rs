@@ -61,7 +61,7 @@ impl Table {
 
 #[test]
 fn streams_decode_as_the_vectors_state() {
-    let text = pico_sim::table::page("vectors/udp.txt");
+    let text = pico_support::table::page("vectors/udp.txt");
     for (stream, expected) in
         text.lines().filter(|it| !it.starts_with('#')).map(|it| it.split_once(" = ").unwrap())
     {

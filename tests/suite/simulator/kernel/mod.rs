@@ -65,7 +65,7 @@ fn planned(record: &Record, work: &Workload) -> bool {
 
 #[test]
 fn without_faults_every_request_ends_as_planned() {
-    for number in 0..pico_sim::effort::of(10, 100, 100) {
+    for number in 0..pico_support::effort::of(10, 100, 100) {
         let (world, client, service) = talk(number, &Swarm::without_faults());
         let work = work(&Seed::from_u64(number));
         let records = world.host::<Client>(client).records();
@@ -103,7 +103,7 @@ fn with_faults_every_request_ends_and_no_byte_is_wrong() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    for number in 0..pico_sim::effort::of(5, 50, 50) {
+    for number in 0..pico_support::effort::of(5, 50, 50) {
         let [one, two] = [(); 2].map(|()| talk(number, &Swarm::with_faults()).0.trace().sum());
         assert_eq!(one, two, "seed {number}");
         assert_ne!(one, talk(number + 1, &Swarm::with_faults()).0.trace().sum(), "seed {number}");

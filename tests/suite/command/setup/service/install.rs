@@ -3,14 +3,14 @@
 use super::super::Run;
 use super::super::profiles::sample_invite;
 use super::{Host, SPECIAL, SYSTEM_UNITS, USER_UNITS, value};
-use pico_sim::e2e::{Runtime, skip_without};
+use pico_support::e2e::{Runtime, skip_without};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-pico_sim::once!(
+pico_support::once!(
     an_agent_is_installed_listed_and_removed_as_a_user_service,
     the_server_of_init_gets_the_sandbox_of_the_packaged_unit,
     the_sandbox_allows_exporting_certificates,

@@ -5,7 +5,7 @@ mod process;
 
 use super::profiles::with_sample;
 use super::{Machine, Run};
-use pico_sim::e2e::{Runtime, skip_without};
+use pico_support::e2e::{Runtime, skip_without};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;

@@ -2,14 +2,14 @@
 
 use super::super::Run;
 use super::Host;
-use pico_sim::e2e::{
+use pico_support::e2e::{
     Process, Runtime, Server, Service, TOKEN, deploy, reserved_address, until, until_slowly,
 };
 use serde_json::Value;
 use std::net::TcpListener;
 use std::{fs, io};
 
-pico_sim::once!(
+pico_support::once!(
     a_supervised_agent_keeps_its_password_and_drains,
     a_new_token_does_not_rename_a_service,
     status_follows_the_endpoints_of_a_supervised_agent,

@@ -18,7 +18,7 @@ use pico_io::sys::{clock::Clock, listen};
 use pico_io::transport::stream::TransportFactory;
 use pico_laws::laws::Seen;
 use pico_shell::Platform;
-use pico_sim::e2e::PATIENCE;
+use pico_support::e2e::PATIENCE;
 use pico_sim::record::{Names, Recorder, Step, replay, seen};
 use script::Stage;
 use std::fmt::Debug;

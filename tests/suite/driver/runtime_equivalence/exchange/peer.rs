@@ -1,6 +1,6 @@
 //! A blocking TCP peer that acts as the client or the service in the scripted exchange.
 
-use pico_sim::e2e::PATIENCE;
+use pico_support::e2e::PATIENCE;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;

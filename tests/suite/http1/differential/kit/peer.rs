@@ -1,7 +1,7 @@
 //! Runs h11, a third-party HTTP/1.1 parser, in a Python process.
 
 use pico_laws::model::http::{Field, Message};
-use pico_sim::e2e::python_with;
+use pico_support::e2e::python_with;
 use serde::{Deserialize, Serialize};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};

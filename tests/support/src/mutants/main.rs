@@ -2,7 +2,7 @@
 //! its tests fail.
 
 use clap::Parser;
-use pico_sim::mutants::{self, Killers, Limits, Mutant, MutantResult, Runner, Tree};
+use pico_support::mutants::{self, Killers, Limits, Mutant, MutantResult, Runner, Tree};
 use std::error::Error;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result<ExitCode, Box<dyn Error>> {
-    let root = pico_sim::root();
+    let root = pico_support::root();
     let all = mutants::load(&root)?;
     let chosen = chosen(all.clone(), cli)?;
     let flaws = mutants::flaws(&all, &root);
