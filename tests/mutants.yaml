@@ -202,7 +202,7 @@
   file: core/src/routing/distance.rs
   find: if extra <= window {
   replace: if extra <= window.max(extra) {
-  killed-by: { tests: [simulator::regions, server::balancing] }
+  killed-by: { tests: [simulator::regions, node::worker::balancing] }
 - name: a-reset-reaches-a-tcp-service-as-a-fin
   file: core/src/agent/services/tcp.rs
   find: StreamEvent::Reset(reset) => stream.reset(now, reset.reason),
@@ -352,17 +352,17 @@
   file: core/src/node/model/login/site.rs
   find: 'format!("{purpose} {} {}", self.origin, self.endpoint)'
   replace: 'format!("{purpose} {}", self.is_secure())'
-  killed-by: { tests: [simulator::login, server::login] }
+  killed-by: { tests: [simulator::login, node::connections::login] }
 - name: ticket-works-in-any-browser
   file: core/src/node/model/login/flow.rs
   find: other[..].ct_eq(&binding[..])
   replace: other[..0].ct_eq(&binding[..0])
-  killed-by: { tests: [simulator::login, server::login] }
+  killed-by: { tests: [simulator::login, node::connections::login] }
 - name: session-never-expires
   file: core/src/node/model/login/session.rs
   find: now.saturating_sub(self.issued)
   replace: self.issued.saturating_sub(now)
-  killed-by: { tests: [simulator::login, server::login] }
+  killed-by: { tests: [simulator::login, node::connections::login] }
 - name: outage-drops-the-last-bytes-of-a-session
   file: core/src/protocols/rpc/heartbeat.rs
   find: self.heartbeat.pongs_until_delivered > 0

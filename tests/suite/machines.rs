@@ -6,6 +6,6 @@ mod http1;
 mod http2;
 mod laws;
 mod rpc;
-mod server;
+mod node;
 mod simulator;
 mod ws;

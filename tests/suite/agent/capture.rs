@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
-use crate::server::kit::public_rule;
+use crate::node::kit::public_rule;
 use bytes::BytesMut;
 use http::StatusCode;
 use pico_core::agent::{ListenerId, Message, Options, TcpOptions};

@@ -1,7 +1,7 @@
 //! Adding and removing listeners while an agent runs.
 
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, answered, settings};
-use crate::server::kit::public_rule;
+use crate::node::kit::public_rule;
 use pico_core::agent::{ListenerId, ListenerOptions, Message, Service, SettingsError};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};

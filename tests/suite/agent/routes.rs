@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, settings};
-use crate::server::kit::public_rule;
+use crate::node::kit::public_rule;
 use pico_core::agent::{
     HostHeader, ListenerId, ListenerOptions, Message, Options, PathPrefix, RouteOptions, Service,
 };

@@ -5,7 +5,7 @@
 mod resumption;
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
-use crate::server::kit::public_rule;
+use crate::node::kit::public_rule;
 use pico_core::Reason;
 use pico_core::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options, TcpOptions};
 use pico_core::host::{Host as _, Input};

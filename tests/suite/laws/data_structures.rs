@@ -1,7 +1,7 @@
 //! Checks the data structures that all state machines share against naive reference
 //! implementations.
 
-use crate::server::kit::route_key;
+use crate::node::kit::route_key;
 use bytes::{Buf, BytesMut};
 use pico_core::head::{Fields, elements, valid_name, valid_value};
 use pico_core::host::{Action, Interest};

@@ -1,7 +1,7 @@
 //! Checks the code against the released interfaces, the documentation and the specification.
 
 mod defaults;
-#[path = "../server/kit/mod.rs"]
+#[path = "../node/kit/mod.rs"]
 mod kit;
 mod pages;
 mod references;

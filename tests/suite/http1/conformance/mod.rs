@@ -14,4 +14,4 @@ mod table;
 mod way;
 
 use crate::agent::kit as agent;
-use crate::server::kit as server;
+use crate::node::kit as server;

@@ -1,7 +1,7 @@
 //! Which requests Pico accepts from clients, and how it forwards them to the service.
 
 use super::way::{OK, TOLD, Told, Way, code, is_whole, lawful, request, status, tell};
-use crate::server::kit::publish_tcp;
+use crate::node::kit::publish_tcp;
 use pico_core::log_event::LogEvent;
 use pico_core::{Limits, Reason};
 use std::collections::BTreeSet;

@@ -4,7 +4,7 @@ use super::instrument::instrument;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// A deliberate bug, defined as a text replacement in one source file.
@@ -33,8 +33,8 @@ pub enum Killers {
     Simulator(String),
 }
 
-/// Selects tests of the program `machines` by name prefix: `DIRECTORY::MODULE` for all tests of a
-/// file in `tests/suite/`, or `DIRECTORY::MODULE::TEST` for some of them.
+/// Selects tests of the program `machines` by name prefix: the path of a module in `tests/suite`,
+/// optionally followed by the start of a test's name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Tests(pub String);
@@ -131,18 +131,23 @@ impl Killers {
 impl Tests {
     /// Returns whether the module that these tests refer to exists in the source tree at `root`.
     pub fn exist(&self, root: &Path) -> bool {
-        let mut names = self.0.split("::");
-        let (directory, module) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
-        let folder = root.join("tests/suite").join(directory);
-        folder.join(module).with_extension("rs").is_file()
-            || folder.join(module).join("mod.rs").is_file()
+        let path = self.path(root);
+        let is_in_file = path.parent().is_some_and(|module| module.with_extension("rs").is_file());
+        is_module(&path) || is_in_file
     }
 
     /// Returns the test name filter to pass to the test program.
     pub(super) fn filter(&self) -> String {
-        let is_module = self.0.split("::").count() <= 2;
-        if is_module { format!("{}::", self.0) } else { self.0.clone() }
+        if is_module(&self.path(&crate::root())) { format!("{}::", self.0) } else { self.0.clone() }
     }
+
+    fn path(&self, root: &Path) -> PathBuf {
+        root.join("tests/suite").join(self.0.replace("::", "/"))
+    }
+}
+
+fn is_module(path: &Path) -> bool {
+    path.with_extension("rs").is_file() || path.is_dir()
 }
 
 /// The path of the list of mutants, relative to the repository root.

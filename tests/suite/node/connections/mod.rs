@@ -1,0 +1,31 @@
+//! The connections of clients, agents and other nodes, and the admission checks.
+
+mod admission;
+mod agent_ports;
+mod allow_list;
+mod caching;
+mod call_queue;
+mod chunked_upgrades;
+mod declarations;
+mod error_pages;
+mod forwarded;
+mod gossip_sync;
+mod headers;
+mod hosts;
+pub(super) mod http2;
+pub(super) mod inherit;
+mod link_handshake;
+mod login;
+mod managed_rules;
+mod outages;
+mod protected_paths;
+mod read_buffers;
+mod redirect;
+mod register;
+mod selection;
+pub(super) mod silent_tunnels;
+pub(super) mod tcp;
+pub(super) mod tcp_tokens;
+mod trial;
+mod uploads;
+mod ways_in;
