@@ -1,10 +1,13 @@
 "use strict";
 // The charts above the timeline, which share its time axis. The timeline's script calls `drawCharts`.
 const FAILED = new Set(["error", "cut", "wrong", "open"]);
-const BAR = 6, FAILURES = { top: 18, height: 44 }, LATENCY = { top: 86, height: 110 };
+const BAR = 6,
+  FAILURES = { top: 18, height: 44 },
+  LATENCY = { top: 86, height: 110 };
 
 function drawCharts(width, scale) {
-  const chart = document.getElementById("chart"), pen = chart.getContext("2d");
+  const chart = document.getElementById("chart"),
+    pen = chart.getContext("2d");
   const height = LATENCY.top + LATENCY.height + 10;
   chart.style.width = width + 2 + "px";
   chart.style.height = height + 2 + "px";
@@ -14,17 +17,21 @@ function drawCharts(width, scale) {
   pen.font = "11px system-ui, sans-serif";
   pen.textBaseline = "middle";
   pen.fillStyle = colours.fault;
-  for (const bar of faultBars.filter(bar => bar.fault.from !== null)) {
-    const left = Math.max(x(bar.from), NAMES), right = Math.max(x(bar.to), x(bar.from) + 3);
+  for (const bar of faultBars.filter((bar) => bar.fault.from !== null)) {
+    const left = Math.max(x(bar.from), NAMES),
+      right = Math.max(x(bar.to), x(bar.from) + 3);
     if (right > left) pen.fillRect(left, 0, right - left, height);
   }
-  const visible = [...shown].filter(request => request.due >= view[0] && request.due <= view[1]);
-  const failed = visible.filter(request => FAILED.has(request.class));
-  const finished = visible.filter(request => request.to !== null);
+  const visible = [...shown].filter((request) => request.due >= view[0] && request.due <= view[1]);
+  const failed = visible.filter((request) => FAILED.has(request.class));
+  const finished = visible.filter((request) => request.to !== null);
   drawFailures(pen, width, failed);
   const longest = drawLatencies(pen, width, finished);
-  chart.setAttribute("aria-label", `Failures and latency over time: ${failed.length} of ` +
-    `${visible.length} requests failed, and the longest took ${seconds(longest)}.`);
+  chart.setAttribute(
+    "aria-label",
+    `Failures and latency over time: ${failed.length} of ` +
+      `${visible.length} requests failed, and the longest took ${seconds(longest)}.`,
+  );
 }
 
 function drawGridLine(pen, width, y, label) {
@@ -42,7 +49,8 @@ function drawFailures(pen, width, failed) {
     const bar = Math.floor((x(request.due) - NAMES) / BAR);
     counts.set(bar, (counts.get(bar) ?? 0) + 1);
   }
-  const most = Math.max(1, ...counts.values()), base = FAILURES.top + FAILURES.height;
+  const most = Math.max(1, ...counts.values()),
+    base = FAILURES.top + FAILURES.height;
   drawGridLine(pen, width, FAILURES.top, String(most));
   drawGridLine(pen, width, base, "0");
   pen.fillStyle = colours.front;
@@ -50,7 +58,7 @@ function drawFailures(pen, width, failed) {
   pen.fillText(`failed requests per ${period} s (${failed.length} in total)`, NAMES + 4, 9);
   pen.fillStyle = colours.cut;
   for (const [bar, count] of counts) {
-    const height = count / most * FAILURES.height;
+    const height = (count / most) * FAILURES.height;
     pen.fillRect(NAMES + bar * BAR, base - height, BAR - 1, height);
   }
 }
@@ -59,8 +67,8 @@ function drawFailures(pen, width, failed) {
 function drawLatencies(pen, width, finished) {
   const longest = finished.reduce((most, request) => Math.max(most, request.to - request.due), 0);
   const decades = Math.max(Math.ceil(Math.log10(Math.max(longest, 0.001) * 1000)), 2);
-  const y = latency => LATENCY.top +
-    LATENCY.height * (1 - Math.max(Math.log10(latency * 1000), 0) / decades);
+  const y = (latency) =>
+    LATENCY.top + LATENCY.height * (1 - Math.max(Math.log10(latency * 1000), 0) / decades);
   for (let power = 0; power <= decades; power++) {
     const label = power < 3 ? `${10 ** power} ms` : `${10 ** (power - 3)} s`;
     drawGridLine(pen, width, y(10 ** power / 1000), label);

@@ -1,19 +1,35 @@
 const data = JSON.parse(document.getElementById("data").textContent);
-const $ = id => document.getElementById(id);
+const $ = (id) => document.getElementById(id);
 const CLASSES = {
-  complete: "complete", meant: "failed as planned", error: "error", cut: "connection failed",
-  wrong: "incorrect response", open: "unfinished",
+  complete: "complete",
+  meant: "failed as planned",
+  error: "error",
+  cut: "connection failed",
+  wrong: "incorrect response",
+  open: "unfinished",
 };
-const ROW = 7, PAD = 8, TOP = 26, NAMES = 96, ROWS_MAX = 40, ARROWS_MAX = 4000;
-const canvas = $("lanes"), pen = canvas.getContext("2d");
-const lanes = data.lanes, requests = data.requests, end = Math.max(data.end, 0.001);
-let view = [0, end], chosen = null, shown = new Set(requests), hits = [], colours = {};
+const ROW = 7,
+  PAD = 8,
+  TOP = 26,
+  NAMES = 96,
+  ROWS_MAX = 40,
+  ARROWS_MAX = 4000;
+const canvas = $("lanes"),
+  pen = canvas.getContext("2d");
+const lanes = data.lanes,
+  requests = data.requests,
+  end = Math.max(data.end, 0.001);
+let view = [0, end],
+  chosen = null,
+  shown = new Set(requests),
+  hits = [],
+  colours = {};
 
 // Assigns overlapping bars to separate rows, and returns the number of rows.
 function pack(bars) {
   const ends = [];
   for (const bar of bars.sort((a, b) => a.from - b.from)) {
-    let row = ends.findIndex(at => at <= bar.from);
+    let row = ends.findIndex((at) => at <= bar.from);
     if (row < 0) row = ends.length < ROWS_MAX ? ends.length : ends.indexOf(Math.min(...ends));
     ends[row] = Math.max(ends[row] || 0, bar.to);
     bar.row = row;
@@ -30,11 +46,14 @@ for (const request of requests) {
     bars[arrival.lane].push(part);
   }
 }
-const faultBars = data.faults.map(fault => ({
-  fault, from: fault.from ?? 0, to: fault.to ?? (fault.from ?? data.heal),
+const faultBars = data.faults.map((fault) => ({
+  fault,
+  from: fault.from ?? 0,
+  to: fault.to ?? fault.from ?? data.heal,
 }));
 const faultRows = data.faults.length ? pack(faultBars) : 0;
-const faultTop = TOP, faultHeight = faultRows ? faultRows * ROW + PAD : 0;
+const faultTop = TOP,
+  faultHeight = faultRows ? faultRows * ROW + PAD : 0;
 let bottom = faultTop + faultHeight;
 lanes.forEach((lane, at) => {
   const rows = pack(bars[at]);
@@ -45,22 +64,45 @@ lanes.forEach((lane, at) => {
 const byTime = data.messages.sort((a, b) => a[0] - b[0]);
 const longest = byTime.reduce((most, message) => Math.max(most, message[2] - message[0]), 0);
 
-function width() { return canvas.clientWidth; }
-function x(at) { return NAMES + (at - view[0]) / (view[1] - view[0]) * (width() - NAMES); }
-function time(px) { return view[0] + (px - NAMES) / (width() - NAMES) * (view[1] - view[0]); }
-function middle(lane) { return lanes[lane].top + lanes[lane].height / 2; }
-function seconds(at, digits = 3) { return at.toFixed(digits) + " s"; }
+function width() {
+  return canvas.clientWidth;
+}
+function x(at) {
+  return NAMES + ((at - view[0]) / (view[1] - view[0])) * (width() - NAMES);
+}
+function time(px) {
+  return view[0] + ((px - NAMES) / (width() - NAMES)) * (view[1] - view[0]);
+}
+function middle(lane) {
+  return lanes[lane].top + lanes[lane].height / 2;
+}
+function seconds(at, digits = 3) {
+  return at.toFixed(digits) + " s";
+}
 
 function readColours() {
   const style = getComputedStyle(document.documentElement);
-  for (const name of ["back", "front", "soft", "line", "lane", "fault", "fault-line", "gone",
-    "arrow", "mark", ...Object.keys(CLASSES)]) {
+  for (const name of [
+    "back",
+    "front",
+    "soft",
+    "line",
+    "lane",
+    "fault",
+    "fault-line",
+    "gone",
+    "arrow",
+    "mark",
+    ...Object.keys(CLASSES),
+  ]) {
     colours[name] = style.getPropertyValue("--" + name).trim();
   }
 }
 
 function draw() {
-  const scale = window.devicePixelRatio || 1, w = width(), h = bottom + 6;
+  const scale = window.devicePixelRatio || 1,
+    w = width(),
+    h = bottom + 6;
   canvas.style.height = h + "px";
   canvas.width = w * scale;
   canvas.height = h * scale;
@@ -94,7 +136,7 @@ function drawLanes(w, h) {
   const span = view[1] - view[0];
   const about = span / Math.max((w - NAMES) / 90, 1);
   const power = 10 ** Math.floor(Math.log10(about));
-  const step = [1, 2, 5, 10].map(times => times * power).find(size => size >= about);
+  const step = [1, 2, 5, 10].map((times) => times * power).find((size) => size >= about);
   const digits = Math.max(0, -Math.floor(Math.log10(step) + 1e-9));
   pen.strokeStyle = colours.line;
   pen.fillStyle = colours.soft;
@@ -119,7 +161,8 @@ function drawNames() {
 
 function drawFaults(w) {
   for (const bar of faultBars) {
-    const from = x(bar.from), to = Math.max(x(bar.to), from + 3);
+    const from = x(bar.from),
+      to = Math.max(x(bar.to), from + 3);
     if (to < NAMES || from > w) continue;
     const top = faultTop + PAD / 2 + bar.row * ROW;
     pen.fillStyle = colours["fault-line"];
@@ -167,14 +210,16 @@ function drawLives(w) {
 }
 
 function shade(lane, from, to, w) {
-  const left = Math.max(x(from), NAMES), right = Math.min(x(to), w);
+  const left = Math.max(x(from), NAMES),
+    right = Math.min(x(to), w);
   if (!(right > left)) return;
   pen.fillStyle = colours.gone;
   pen.fillRect(left, lane.top, right - left, lane.height);
 }
 
 function mark(lane, at, sign, what) {
-  const px = x(at), y = lane.top + lane.height / 2;
+  const px = x(at),
+    y = lane.top + lane.height / 2;
   pen.fillStyle = colours.mark;
   pen.textAlign = "center";
   pen.font = "13px system-ui, sans-serif";
@@ -187,9 +232,11 @@ function mark(lane, at, sign, what) {
 function drawBars(w) {
   lanes.forEach((lane, at) => {
     for (const bar of bars[at]) {
-      const from = x(bar.from), to = Math.max(x(bar.to), from + 2);
+      const from = x(bar.from),
+        to = Math.max(x(bar.to), from + 2);
       if (to < NAMES || from > w) continue;
-      const request = bar.request, top = lane.top + PAD / 2 + bar.row * ROW;
+      const request = bar.request,
+        top = lane.top + PAD / 2 + bar.row * ROW;
       const lit = shown.has(request) && (!chosen || chosen === request);
       pen.globalAlpha = lit ? 1 : 0.13;
       pen.fillStyle = colours[request.class];
@@ -204,16 +251,19 @@ function drawBars(w) {
       pen.globalAlpha = 1;
       const what = bar.what ?? `${request.method} ${request.endpoint}: ${request.how}`;
       const tip = `request ${request.id}  ${what}`;
-      if (shown.has(request)) hits.push({ x: from, y: top - 1, w: to - from, h: ROW, tip, request });
+      if (shown.has(request))
+        hits.push({ x: from, y: top - 1, w: to - from, h: ROW, tip, request });
     }
   });
 }
 
 function firstAfter(at) {
-  let low = 0, high = byTime.length;
+  let low = 0,
+    high = byTime.length;
   while (low < high) {
     const half = (low + high) >> 1;
-    if (byTime[half][0] < at) low = half + 1; else high = half;
+    if (byTime[half][0] < at) low = half + 1;
+    else high = half;
   }
   return low;
 }
@@ -221,7 +271,7 @@ function firstAfter(at) {
 function drawArrows(w) {
   $("shown").textContent = "";
   if (!$("arrows").checked) return;
-  const some = shown.size < requests.length ? new Set([...shown].map(it => it.id)) : null;
+  const some = shown.size < requests.length ? new Set([...shown].map((it) => it.id)) : null;
   const wanted = [];
   for (let at = firstAfter(view[0] - longest); at < byTime.length; at++) {
     const message = byTime[at];
@@ -234,7 +284,9 @@ function drawArrows(w) {
       return;
     }
   }
-  const dropped = data.dropped ? `; ${data.dropped} later messages were omitted from this report` : "";
+  const dropped = data.dropped
+    ? `; ${data.dropped} later messages were omitted from this report`
+    : "";
   $("shown").textContent = `${wanted.length} messages shown${dropped}.`;
   pen.globalAlpha = chosen ? 1 : Math.max(0.12, Math.min(0.8, 300 / (wanted.length + 1)));
   for (const [sent, from, came, to, bytes, kind, request] of wanted) {
@@ -253,7 +305,8 @@ function drawArrows(w) {
     pen.fill();
     const what = [`${bytes} bytes`, "new connection", "FIN", "connection lost"][kind];
     const of = request === null ? "" : `, request ${request}`;
-    const tip = `${seconds(sent, 6)} ${lanes[from].name} → ${lanes[to].name} ` +
+    const tip =
+      `${seconds(sent, 6)} ${lanes[from].name} → ${lanes[to].name} ` +
       `${seconds(came, 6)}: ${what}${of}`;
     hits.push({ x: x1 - 6, y: y1 - 6, w: 12, h: 12, tip, request: byId.get(request) });
   }
@@ -286,7 +339,8 @@ function drawBroken(h) {
 }
 
 function look(from, to) {
-  const least = 0.0001, span = Math.min(Math.max(to - from, least), end * 1.02);
+  const least = 0.0001,
+    span = Math.min(Math.max(to - from, least), end * 1.02);
   from = Math.min(Math.max(from, -0.01 * end), end * 1.01 - span);
   view = [from, from + span];
   requestAnimationFrame(draw);
@@ -301,8 +355,8 @@ function choose(request) {
   const detail = $("detail");
   detail.textContent = "";
   if (request) {
-    const put = (tag, text) => detail.appendChild(Object.assign(document.createElement(tag),
-      { textContent: text }));
+    const put = (tag, text) =>
+      detail.appendChild(Object.assign(document.createElement(tag), { textContent: text }));
     put("button", "close").onclick = () => choose(null);
     put("h3", `Request ${request.id}`);
     for (const line of request.plan) put("p", line);
@@ -317,25 +371,31 @@ function choose(request) {
 }
 
 function show(request) {
-  const to = request.to ?? end, span = Math.max(to - request.from, 0.002);
+  const to = request.to ?? end,
+    span = Math.max(to - request.from, 0.002);
   look(request.from - span * 0.15, to + span * 0.15);
 }
 
 function filter() {
   const words = $("filter").value.toLowerCase().split(/\s+/).filter(Boolean);
-  const on = new Set([...document.querySelectorAll("#classes input:checked")].map(it => it.value));
-  shown = new Set(requests.filter(request => {
-    const text = `${request.method} ${request.endpoint} ${request.how} ${request.plan.join(" ")}`
-      .toLowerCase();
-    const fits = word => /^\d+$/.test(word) ? String(request.id) === word : text.includes(word);
-    return on.has(request.class) && words.every(fits);
-  }));
+  const on = new Set(
+    [...document.querySelectorAll("#classes input:checked")].map((it) => it.value),
+  );
+  shown = new Set(
+    requests.filter((request) => {
+      const text =
+        `${request.method} ${request.endpoint} ${request.how} ${request.plan.join(" ")}`.toLowerCase();
+      const fits = (word) =>
+        /^\d+$/.test(word) ? String(request.id) === word : text.includes(word);
+      return on.has(request.class) && words.every(fits);
+    }),
+  );
   for (const row of $("rows").children) row.hidden = !shown.has(row.request);
   if (chosen && !shown.has(chosen)) choose(null);
   requestAnimationFrame(draw);
 }
 
-const byId = new Map(requests.map(request => [request.id, request]));
+const byId = new Map(requests.map((request) => [request.id, request]));
 
 function begin() {
   $("title").textContent = `pico-sim: seed ${data.seed}, revision ${data.revision}`;
@@ -347,27 +407,39 @@ function begin() {
   $("found").lastChild.textContent = lines.slice(2).join("\n").trim();
   verdict.className = data.broken ? "broken" : "held";
   for (const [name, label] of Object.entries(CLASSES)) {
-    const count = requests.filter(request => request.class === name).length;
+    const count = requests.filter((request) => request.class === name).length;
     if (!count) continue;
     const chip = document.createElement("label");
     chip.className = "chip";
     chip.style.setProperty("--colour", `var(--${name})`);
-    const box = Object.assign(document.createElement("input"),
-      { type: "checkbox", value: name, checked: true, onchange: filter });
+    const box = Object.assign(document.createElement("input"), {
+      type: "checkbox",
+      value: name,
+      checked: true,
+      onchange: filter,
+    });
     chip.append(box, `${label} ${count}`);
     $("classes").append(chip);
   }
   for (const request of requests) {
     const row = $("rows").insertRow();
     row.request = request;
-    row.onclick = () => { choose(request); show(request); };
+    row.onclick = () => {
+      choose(request);
+      show(request);
+    };
     const first = row.insertCell();
     const dot = document.createElement("b");
     dot.style.background = `var(--${request.class})`;
     first.append(dot, String(request.id));
     const took = request.to === null ? "–" : seconds(request.to - request.from);
-    for (const text of [seconds(request.from), took, `${request.method} ${request.endpoint}`,
-      request.how]) row.insertCell().textContent = text;
+    for (const text of [
+      seconds(request.from),
+      took,
+      `${request.method} ${request.endpoint}`,
+      request.how,
+    ])
+      row.insertCell().textContent = text;
   }
   for (const fault of data.faults) {
     $("faults").append(Object.assign(document.createElement("li"), { textContent: fault.what }));
@@ -380,62 +452,80 @@ function begin() {
   look(0, Math.max(data.broken ? data.broken.at : 0, last, 0.001) * 1.03);
   const from = location.hash.match(/^#request=(\d+)$/);
   const wanted = from ? Number(from[1]) : data.broken?.request;
-  if (byId.has(wanted)) { choose(byId.get(wanted)); if (from) show(byId.get(wanted)); }
+  if (byId.has(wanted)) {
+    choose(byId.get(wanted));
+    if (from) show(byId.get(wanted));
+  }
 }
 
 function at(event) {
   const box = canvas.getBoundingClientRect();
   const [px, py] = [event.clientX - box.left, event.clientY - box.top];
-  const inside = hit => px >= hit.x && px <= hit.x + hit.w && py >= hit.y && py <= hit.y + hit.h;
+  const inside = (hit) => px >= hit.x && px <= hit.x + hit.w && py >= hit.y && py <= hit.y + hit.h;
   return [px, py, hits.findLast(inside)];
 }
 
 function listen() {
-  let grip = null, moved = false;
-  canvas.onpointerdown = event => {
+  let grip = null,
+    moved = false;
+  canvas.onpointerdown = (event) => {
     grip = [event.clientX, ...view];
     moved = false;
     canvas.setPointerCapture(event.pointerId);
   };
-  canvas.onpointermove = event => {
+  canvas.onpointermove = (event) => {
     if (grip) {
-      const by = (event.clientX - grip[0]) / (width() - NAMES) * (grip[2] - grip[1]);
+      const by = ((event.clientX - grip[0]) / (width() - NAMES)) * (grip[2] - grip[1]);
       moved ||= Math.abs(event.clientX - grip[0]) > 3;
       canvas.classList.toggle("moving", moved);
       if (moved) look(grip[1] - by, grip[2] - by);
       return;
     }
-    const [px, py, hit] = at(event), tip = $("tip");
+    const [px, py, hit] = at(event),
+      tip = $("tip");
     tip.hidden = !hit;
     if (!hit) return;
     tip.textContent = hit.tip;
     tip.style.left = Math.min(px + 12, width() - tip.offsetWidth - 4) + "px";
     tip.style.top = Math.min(py + 14, bottom - tip.offsetHeight) + "px";
   };
-  canvas.onpointerup = event => {
+  canvas.onpointerup = (event) => {
     canvas.classList.remove("moving");
     if (grip && !moved) choose(at(event)[2]?.request ?? null);
     grip = null;
   };
-  canvas.onpointerleave = () => { $("tip").hidden = true; };
-  canvas.addEventListener("wheel", event => {
-    if (event.shiftKey) return;
-    event.preventDefault();
-    if (Math.abs(event.deltaX) > Math.abs(event.deltaY)) {
-      const by = event.deltaX / width() * (view[1] - view[0]);
-      return look(view[0] + by, view[1] + by);
-    }
-    zoom(1.0015 ** event.deltaY, time(at(event)[0]));
-  }, { passive: false });
-  canvas.ondblclick = event => zoom(0.25, time(at(event)[0]));
-  canvas.onkeydown = event => {
+  canvas.onpointerleave = () => {
+    $("tip").hidden = true;
+  };
+  canvas.addEventListener(
+    "wheel",
+    (event) => {
+      if (event.shiftKey) return;
+      event.preventDefault();
+      if (Math.abs(event.deltaX) > Math.abs(event.deltaY)) {
+        const by = (event.deltaX / width()) * (view[1] - view[0]);
+        return look(view[0] + by, view[1] + by);
+      }
+      zoom(1.0015 ** event.deltaY, time(at(event)[0]));
+    },
+    { passive: false },
+  );
+  canvas.ondblclick = (event) => zoom(0.25, time(at(event)[0]));
+  canvas.onkeydown = (event) => {
     const by = (view[1] - view[0]) / 8;
     const keys = {
-      "+": () => zoom(0.7), "-": () => zoom(1.4), "0": () => look(0, end),
-      h: () => look(0, data.heal * 1.05), ArrowLeft: () => look(view[0] - by, view[1] - by),
-      ArrowRight: () => look(view[0] + by, view[1] + by), Escape: () => choose(null),
+      "+": () => zoom(0.7),
+      "-": () => zoom(1.4),
+      0: () => look(0, end),
+      h: () => look(0, data.heal * 1.05),
+      ArrowLeft: () => look(view[0] - by, view[1] - by),
+      ArrowRight: () => look(view[0] + by, view[1] + by),
+      Escape: () => choose(null),
     };
-    if (keys[event.key]) { event.preventDefault(); keys[event.key](); }
+    if (keys[event.key]) {
+      event.preventDefault();
+      keys[event.key]();
+    }
   };
   $("in").onclick = () => zoom(0.5);
   $("out").onclick = () => zoom(2);
@@ -444,7 +534,10 @@ function listen() {
   $("arrows").onchange = () => requestAnimationFrame(draw);
   $("filter").oninput = filter;
   window.onresize = () => requestAnimationFrame(draw);
-  matchMedia("(prefers-color-scheme: dark)").onchange = () => { readColours(); draw(); };
+  matchMedia("(prefers-color-scheme: dark)").onchange = () => {
+    readColours();
+    draw();
+  };
 }
 
 begin();

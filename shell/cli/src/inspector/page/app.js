@@ -34,7 +34,8 @@ async function api(path, options) {
   // A new run also has a new key.
   const isOtherRun = ["restarted", "key_required"].includes(value?.code);
   if (isOtherRun && started !== null && started === state.started) forgetRun();
-  if (started !== state.started) throw Object.assign(new Error("The agent has restarted."), { code: "restarted" });
+  if (started !== state.started)
+    throw Object.assign(new Error("The agent has restarted."), { code: "restarted" });
   if (!response.ok) throw Object.assign(new Error(sentence(value.error)), { code: value.code });
   return value;
 }
@@ -106,7 +107,8 @@ function showList({ requests, total, bytes, missed, more }, isFiltered) {
   const rows = new Map();
   for (const request of requests) {
     const row = state.rows.get(request.id) ?? { node: el("a", { href: `#${request.id}` }) };
-    if (row.version !== request.version) row.node.replaceChildren(...rowView(request, !select.hidden));
+    if (row.version !== request.version)
+      row.node.replaceChildren(...rowView(request, !select.hidden));
     rows.set(request.id, { node: row.node, version: request.version });
   }
   const nodes = new Set([...rows.values()].map((row) => row.node));
@@ -127,7 +129,8 @@ function showList({ requests, total, bytes, missed, more }, isFiltered) {
   $("#more").hidden = !more || state.limit >= 1000;
   const listed = requests.length < total ? `${requests.length} of ` : "";
   const lost = missed ? ` · ${missed} not captured under load` : "";
-  $("#totals").textContent = `${listed}${plural(total, "request")} · ${size(bytes)} in memory${lost}`;
+  $("#totals").textContent =
+    `${listed}${plural(total, "request")} · ${size(bytes)} in memory${lost}`;
 }
 
 function markSelected() {
@@ -143,7 +146,9 @@ async function refreshSelected(list) {
   }
   if (state.selected === null) return;
   const listed = state.rows.get(state.selected);
-  const mayHaveChanged = listed ? listed.version !== state.shown?.version : state.shown?.took_us === null;
+  const mayHaveChanged = listed
+    ? listed.version !== state.shown?.version
+    : state.shown?.took_us === null;
   if (mayHaveChanged) await loadSelected();
 }
 
@@ -164,7 +169,8 @@ async function loadSelected(scrollToTop) {
   const isCurrent = () => selected === state.selected && reveal === view.reveal;
   try {
     const request = await api(`/${selected}?reveal=${reveal}`);
-    if (!isCurrent() || (request.version === state.shown?.version && reveal === state.shown.reveal)) return;
+    if (!isCurrent() || (request.version === state.shown?.version && reveal === state.shown.reveal))
+      return;
     state.shown = { ...request, reveal };
     showSelected(!scrollToTop);
     if (scrollToTop) $("#detail").scrollTop = 0;
@@ -186,7 +192,8 @@ function showSelected(keepScroll) {
   const [old, parts] = [[...$("#detail").children], detailView(state.shown, state.view)];
   // While a stream grows, keep the unchanged parts, so that their buttons remain clickable.
   if (old.length !== parts.length) $("#detail").replaceChildren(...parts);
-  else old.forEach((node, index) => node.isEqualNode(parts[index]) || node.replaceWith(parts[index]));
+  else
+    old.forEach((node, index) => node.isEqualNode(parts[index]) || node.replaceWith(parts[index]));
   if (keepScroll) $("#panel pre")?.scrollTo(0, scrolled);
   if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
 }
@@ -227,7 +234,11 @@ function edit({ id, service, method, target, request: { headers, body } }) {
   fields.method.value = method;
   fields.target.value = target;
   fields.headers.value = headers.map(([name, value]) => `${name}: ${value}`).join("\n");
-  fields.body.value = !body.editable ? "" : body.format === "json" ? indentJson(body.text) : body.text;
+  fields.body.value = !body.editable
+    ? ""
+    : body.format === "json"
+      ? indentJson(body.text)
+      : body.text;
   fields.body.disabled = !body.editable;
   fields.body.placeholder = body.editable ? "" : `This ${body.format} body is sent unchanged.`;
   $("#editor-service").textContent = `The request goes directly to ${service}.`;
@@ -249,11 +260,14 @@ function edit({ id, service, method, target, request: { headers, body } }) {
 }
 
 function parseHeaders(text) {
-  return text.split("\n").filter((line) => line.trim()).map((line) => {
-    const colon = line.indexOf(":");
-    if (colon < 0) throw new Error(`Expected "Name: value", not "${line}".`);
-    return [line.slice(0, colon).trim(), line.slice(colon + 1)];
-  });
+  return text
+    .split("\n")
+    .filter((line) => line.trim())
+    .map((line) => {
+      const colon = line.indexOf(":");
+      if (colon < 0) throw new Error(`Expected "Name: value", not "${line}".`);
+      return [line.slice(0, colon).trim(), line.slice(colon + 1)];
+    });
 }
 
 function setView(change) {

@@ -23,13 +23,17 @@ const micros = (us) => (us < 6e7 ? millis(us / 1000) : duration(us / 1e6));
 
 // Marks placeholders, and makes visible the control characters that could hide or reorder text.
 function text(content) {
-  const special = /(\[masked-\d+\]|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069])/;
-  const visible = (piece) => (piece.length > 1 ? piece : `\\u${piece.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const special =
+    /(\[masked-\d+\]|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069])/;
+  const visible = (piece) =>
+    piece.length > 1 ? piece : `\\u${piece.charCodeAt(0).toString(16).padStart(4, "0")}`;
   const pieces = content.split(special, 2 * HIGHLIGHTS_MAX);
-  if (pieces.length === 2 * HIGHLIGHTS_MAX) return [content.replace(new RegExp(special, "g"), visible)];
+  if (pieces.length === 2 * HIGHLIGHTS_MAX)
+    return [content.replace(new RegExp(special, "g"), visible)];
   return pieces.map((piece, index) => {
     if (index % 2 === 0) return piece;
-    if (piece.length > 1) return el("span", { className: "masked", title: "Masked credential" }, piece);
+    if (piece.length > 1)
+      return el("span", { className: "masked", title: "Masked credential" }, piece);
     return span("control", visible(piece));
   });
 }
@@ -41,7 +45,13 @@ const GRPC_CODES = `OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_
 function statusBadge({ status, error, grpc_status }, reason) {
   if (status === null) return error ? span("badge bad", "Failed") : span("badge soft", "Waiting");
   const failed = status >= 500 || grpc_status > 0 || (error && status < 400 && status !== 101);
-  const tone = failed ? "bad" : status >= 400 ? "warn" : status >= 300 || status < 200 ? "soft" : "good";
+  const tone = failed
+    ? "bad"
+    : status >= 400
+      ? "warn"
+      : status >= 300 || status < 200
+        ? "soft"
+        : "good";
   return span(`badge ${tone}`, `${status}`, reason && text(` ${reason.slice(0, 40)}`));
 }
 
@@ -65,46 +75,74 @@ export function rowView(request, withEndpoint) {
 export function detailView(request, view) {
   const { error, not_replayable, masked, reveal } = request;
   const disabled = not_replayable !== null;
-  const tab = (name, label) => button(`tab-${name}`, label, { ariaCurrent: view.tab === name ? "true" : null });
-  const header = el("div", { className: "summary" },
+  const tab = (name, label) =>
+    button(`tab-${name}`, label, { ariaCurrent: view.tab === name ? "true" : null });
+  const header = el(
+    "div",
+    { className: "summary" },
     el("a", { href: "#", className: "back" }, "← All requests"),
-    el("div", { className: "title" },
+    el(
+      "div",
+      { className: "title" },
       el("h1", { className: "mono" }, el("b", {}, request.method), " ", text(request.target)),
-      statusBadge(request, request.response?.reason)),
+      statusBadge(request, request.response?.reason),
+    ),
     facts(request),
     timing(request),
-    error && notice("bad", sentence(error.detail ? `${error.message.split(":")[0]}: ${error.detail}` : error.message)),
-    el("div", { className: "actions" },
+    error &&
+      notice(
+        "bad",
+        sentence(error.detail ? `${error.message.split(":")[0]}: ${error.detail}` : error.message),
+      ),
+    el(
+      "div",
+      { className: "actions" },
       button("replay", "Replay", { className: "primary", disabled }),
       button("edit", "Edit and replay", { disabled }),
       button("copy", "Copy as curl", { disabled }),
       button("reveal", reveal ? "Mask secrets" : "Reveal secrets", { hidden: !reveal && !masked }),
-      button("delete", "Delete")),
-    disabled && el("p", { className: "soft" }, `Replay is not available: ${not_replayable}.`));
-  const tabs = el("div", { className: "tabs" }, tab("request", "Request"), tab("response", "Response"), tab("curl", "curl"));
+      button("delete", "Delete"),
+    ),
+    disabled && el("p", { className: "soft" }, `Replay is not available: ${not_replayable}.`),
+  );
+  const tabs = el(
+    "div",
+    { className: "tabs" },
+    tab("request", "Request"),
+    tab("response", "Response"),
+    tab("curl", "curl"),
+  );
   return [header, tabs, el("div", { id: "panel" }, panel(request, view))];
 }
 
 function facts({ id, time_ms, client, user, endpoint, service, http, replay_of, grpc_status }) {
   const fact = (name, value) => value && el("div", {}, el("dt", {}, name), el("dd", {}, value));
-  return el("dl", { className: "facts" },
+  return el(
+    "dl",
+    { className: "facts" },
     fact(`Request #${id}`, timeOfDay(time_ms)),
     fact("Replay of", replay_of && el("a", { href: `#${replay_of}` }, `#${replay_of}`)),
     fact("Client", client),
     fact("User", user),
     fact("Endpoint", endpoint),
     fact(http === 2 ? "Service (HTTP/2)" : "Service", service),
-    fact("gRPC status", grpc_status !== null && `${grpc_status} ${GRPC_CODES[grpc_status] ?? ""}`));
+    fact("gRPC status", grpc_status !== null && `${grpc_status} ${GRPC_CODES[grpc_status] ?? ""}`),
+  );
 }
 
 function timing({ request_us, response_us, took_us }) {
   if (took_us === null) {
-    const response = response_us === null ? "waiting for the response" : `responded after ${micros(response_us)}`;
+    const response =
+      response_us === null ? "waiting for the response" : `responded after ${micros(response_us)}`;
     return el("p", { className: "soft" }, `In flight, ${response}.`);
   }
   const responded = response_us ?? took_us;
   const sent = Math.min(request_us ?? 0, responded);
-  const phases = [["upload", "Upload", sent], ["wait", "Waiting", responded - sent], ["download", "Download", took_us - responded]];
+  const phases = [
+    ["upload", "Upload", sent],
+    ["wait", "Waiting", responded - sent],
+    ["download", "Download", took_us - responded],
+  ];
   const bars = phases.map(([name, , us]) => {
     const bar = span(name);
     bar.style.flexGrow = us;
@@ -112,23 +150,32 @@ function timing({ request_us, response_us, took_us }) {
   });
   const legend = phases
     .filter(([, , us]) => us > 0)
-    .map(([name, label, us]) => span("soft", el("i", { className: name }), `${label} ${micros(us)}`));
-  return el("div", { className: "timing" },
+    .map(([name, label, us]) =>
+      span("soft", el("i", { className: name }), `${label} ${micros(us)}`),
+    );
+  return el(
+    "div",
+    { className: "timing" },
     el("div", { className: "bars" }, bars),
-    el("div", { className: "legend" }, legend, el("b", {}, `Total ${micros(took_us)}`)));
+    el("div", { className: "legend" }, legend, el("b", {}, `Total ${micros(took_us)}`)),
+  );
 }
 
 function panel(request, view) {
   const empty = (message) => el("p", { className: "empty" }, message);
   if (view.tab === "curl") {
-    if (request.curl === null) return empty("There is no command, because the request cannot be repeated.");
-    if (request.curl_powershell) return section("Command", "for PowerShell", preview(request.curl_powershell, view, text));
+    if (request.curl === null)
+      return empty("There is no command, because the request cannot be repeated.");
+    if (request.curl_powershell)
+      return section("Command", "for PowerShell", preview(request.curl_powershell, view, text));
     return section("Command", "for a POSIX shell", preview(request.curl, view, text));
   }
   const message = request[view.tab];
-  if (!message) return empty(request.error ? "The service did not respond." : "Waiting for the response.");
+  if (!message)
+    return empty(request.error ? "The service did not respond." : "Waiting for the response.");
   const { headers, body, trailers } = message;
-  const fields = (title, list) => section(title, `${list.length}`, table(list.map(([name, value]) => [name, text(value)])));
+  const fields = (title, list) =>
+    section(title, `${list.length}`, table(list.map(([name, value]) => [name, text(value)])));
   return [
     bodySection(body, request.took_us === null, view),
     fields("Headers", headers),
@@ -137,20 +184,38 @@ function panel(request, view) {
 }
 
 function section(title, note, content, control) {
-  return el("section", {}, el("header", {}, el("h2", {}, title), span("soft", note), control), content);
+  return el(
+    "section",
+    {},
+    el("header", {}, el("h2", {}, title), span("soft", note), control),
+    content,
+  );
 }
 
 function table(rows) {
-  const row = ([name, value]) => el("tr", {}, el("th", { scope: "row" }, name), el("td", {}, value));
+  const row = ([name, value]) =>
+    el("tr", {}, el("th", { scope: "row" }, name), el("td", {}, value));
   return el("table", { className: "mono" }, el("tbody", {}, rows.map(row)));
 }
 
-const FORMATS = { json: "JSON", form: "form", text: "text", binary: "binary", multipart: "multipart", grpc: "gRPC", websocket: "WebSocket" };
+const FORMATS = {
+  json: "JSON",
+  form: "form",
+  text: "text",
+  binary: "binary",
+  multipart: "multipart",
+  grpc: "gRPC",
+  websocket: "WebSocket",
+};
 
 function bodySection(body, isOpen, view) {
   const notes = [
-    body.truncated && notice("warn", `Truncated: ${size(body.captured)} of ${size(body.size)} were captured.`),
-    !body.complete && !isOpen && body.format !== "websocket" && notice("warn", "Incomplete: the request ended before this body did."),
+    body.truncated &&
+      notice("warn", `Truncated: ${size(body.captured)} of ${size(body.size)} were captured.`),
+    !body.complete &&
+      !isOpen &&
+      body.format !== "websocket" &&
+      notice("warn", "Incomplete: the request ended before this body did."),
     body.warning && body.complete && notice("warn", sentence(body.warning)),
   ];
   if (body.size === 0) return el("div", { className: "notes" }, notes);
@@ -158,24 +223,38 @@ function bodySection(body, isOpen, view) {
   const inflated = body.decompressed === null ? "" : `, ${size(body.decompressed)} decompressed`;
   const shown = hasRaw && view.raw ? preview(body.text, view, text) : content(body, view);
   const toggle = hasRaw && button("raw", "Raw", { ariaPressed: view.raw });
-  return section("Body", `${FORMATS[body.format]}, ${size(body.size)}${inflated}`, [notes, shown], toggle);
+  return section(
+    "Body",
+    `${FORMATS[body.format]}, ${size(body.size)}${inflated}`,
+    [notes, shown],
+    toggle,
+  );
 }
 
 function content(body, view) {
   if (body.parts) return parts(body, view);
-  if (body.format !== "binary") return preview(body.text, view, body.format === "json" ? json : text);
+  if (body.format !== "binary")
+    return preview(body.text, view, body.format === "json" ? json : text);
   const bytes = atob(body.base64);
   const isCut = !view.full && bytes.length > PREVIEW_BYTES;
-  return [el("pre", { className: "hex" }, hex(isCut ? bytes.slice(0, PREVIEW_BYTES) : bytes)), isCut && showAll()];
+  return [
+    el("pre", { className: "hex" }, hex(isCut ? bytes.slice(0, PREVIEW_BYTES) : bytes)),
+    isCut && showAll(),
+  ];
 }
 
 function parts({ format, parts }, view) {
   const isCut = !view.full && parts.length > PREVIEW_PARTS;
   const rows = (isCut ? parts.slice(0, PREVIEW_PARTS) : parts).map((part) => {
     const isField = format === "form" || (format === "multipart" && part.filename === null);
-    const note = [part.filename, part.content_type, !isField && size(part.size)].filter(Boolean).join(", ");
+    const note = [part.filename, part.content_type, !isField && size(part.size)]
+      .filter(Boolean)
+      .join(", ");
     const isShort = part.format === "text" && part.text.length < 1000;
-    return [[text(part.name), note && el("small", {}, text(note))], isShort ? text(part.text) : content(part, view)];
+    return [
+      [text(part.name), note && el("small", {}, text(note))],
+      isShort ? text(part.text) : content(part, view),
+    ];
   });
   return [table(rows), isCut && showAll()];
 }
@@ -184,7 +263,10 @@ const showAll = () => button("full", "Show all");
 
 function preview(content, view, render) {
   const isCut = !view.full && content.length > PREVIEW_CHARS;
-  return [el("pre", {}, render(isCut ? content.slice(0, PREVIEW_CHARS) : content)), isCut && showAll()];
+  return [
+    el("pre", {}, render(isCut ? content.slice(0, PREVIEW_CHARS) : content)),
+    isCut && showAll(),
+  ];
 }
 
 // Indents JSON token by token. Parsing it would round large numbers, reorder keys and fail on a
@@ -213,21 +295,32 @@ function json(source, render = text) {
       plain += token + newline();
     } else {
       const value = colon ? token.slice(0, -colon.length) : token;
-      if (colored) nodes.push(plain, span(colon ? "key" : token[0] === '"' ? "string" : "literal", render(value)));
+      if (colored)
+        nodes.push(
+          plain,
+          span(colon ? "key" : token[0] === '"' ? "string" : "literal", render(value)),
+        );
       plain = (colored ? "" : plain + value) + (colon ? ": " : "");
     }
   }
   return [nodes, render(plain.trimEnd())];
 }
 
-export const indentJson = (source) => el("pre", {}, json(source, (plain) => plain)).textContent;
+export const indentJson = (source) =>
+  el(
+    "pre",
+    {},
+    json(source, (plain) => plain),
+  ).textContent;
 
 function hex(bytes) {
   const lines = [];
   for (let at = 0; at < bytes.length; at += 16) {
     const row = bytes.slice(at, at + 16);
     const digits = [...row].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
-    lines.push(`${at.toString(16).padStart(6, "0")}  ${digits.join(" ").padEnd(47)}  ${row.replace(/[^ -~]/g, ".")}`);
+    lines.push(
+      `${at.toString(16).padStart(6, "0")}  ${digits.join(" ").padEnd(47)}  ${row.replace(/[^ -~]/g, ".")}`,
+    );
   }
   return lines.join("\n");
 }

@@ -51,9 +51,15 @@ export async function fetchFromNode(target, { token = storedToken(), ...options 
   const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
   // The URL is relative, because the page can be served under a prefix.
   const url = target.startsWith("/") ? `.${target}` : `status/${target}`;
-  const response = await fetch(url, { ...options, cache: "no-store", headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const response = await fetch(url, {
+    ...options,
+    cache: "no-store",
+    headers,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
   // On other paths, 403 means only that the token's scope is too narrow.
-  if (response.status === 401 || (response.status === 403 && target === "/whoami")) throw new Unauthorized();
+  if (response.status === 401 || (response.status === 403 && target === "/whoami"))
+    throw new Unauthorized();
   return response;
 }
 
@@ -107,7 +113,8 @@ export class Loader {
     const [target, token] = [path + queryString(parameters), storedToken()];
     for (const [key, entry] of cache) if (entry.until <= performance.now()) cache.delete(key);
     const { ok, body } = cache.get(target) ?? (await request(target));
-    if (ok && maxAge && token === storedToken() && !cache.has(target)) cache.set(target, { ok, body, until: performance.now() + maxAge });
+    if (ok && maxAge && token === storedToken() && !cache.has(target))
+      cache.set(target, { ok, body, until: performance.now() + maxAge });
     if (!parameters.node) this.node = body.node ?? this.node;
     for (const { node, reason, code } of body.missing ?? []) {
       if (reason || !this.missing.has(node)) this.missing.set(node, reason ?? code);

@@ -17,19 +17,40 @@ let cursor = null;
 export function trafficCharts(series, traffic, started = 0) {
   // The rate of a step that has just begun is mostly noise.
   const settled = series.filter((point, at) => at < series.length - 1 || point.seconds >= 3);
-  const points = settled.filter((point, at) => point.at >= started || at >= settled.length - POINTS_MIN);
+  const points = settled.filter(
+    (point, at) => point.at >= started || at >= settled.length - POINTS_MIN,
+  );
   const rate = (key) => (point) => (point.seconds > 0 ? point[key] / point.seconds : 0);
   const line = (label, color, value) => ({ label, color, values: points.map(value) });
   const times = points.map((point) => point.at * 1000);
-  return h("div", { class: "charts" }, [
-    { title: "Requests", headline: perSecond(traffic.rate), format: perSecond,
-      lines: [line("now", "accent", rate("requests"))] },
-    { title: "Errors", headline: percent(traffic.error_ratio), format: perSecond,
-      lines: [line("now", "bad", rate("errors"))] },
-    { title: "Latency (p95)", headline: millis(traffic.p95_ms), format: millis,
-      lines: [["p50", "good"], ["p95", "accent"], ["p99", "warn"]].map(([name, color]) =>
-        line(name, color, (point) => point[`${name}_ms`])) },
-  ].map((model) => chart({ ...model, times })));
+  return h(
+    "div",
+    { class: "charts" },
+    [
+      {
+        title: "Requests",
+        headline: perSecond(traffic.rate),
+        format: perSecond,
+        lines: [line("now", "accent", rate("requests"))],
+      },
+      {
+        title: "Errors",
+        headline: percent(traffic.error_ratio),
+        format: perSecond,
+        lines: [line("now", "bad", rate("errors"))],
+      },
+      {
+        title: "Latency (p95)",
+        headline: millis(traffic.p95_ms),
+        format: millis,
+        lines: [
+          ["p50", "good"],
+          ["p95", "accent"],
+          ["p99", "warn"],
+        ].map(([name, color]) => line(name, color, (point) => point[`${name}_ms`])),
+      },
+    ].map((model) => chart({ ...model, times })),
+  );
 }
 
 function chart(model) {
@@ -38,21 +59,64 @@ function chart(model) {
   const at = Math.min(cursor ?? last, last);
   const peak = Math.max(0, ...lines.flatMap((line) => line.values));
   const top = roundUp(peak);
-  const plot = svg("svg", { viewBox: `0 0 ${last} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
-    svg("path", { class: "grid", d: [0, HEIGHT / 2, HEIGHT].map((y) => `M0 ${y}H${last}`).join("") }),
+  const plot = svg(
+    "svg",
+    { viewBox: `0 0 ${last} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+    svg("path", {
+      class: "grid",
+      d: [0, HEIGHT / 2, HEIGHT].map((y) => `M0 ${y}H${last}`).join(""),
+    }),
     lines.toReversed().map((line) => curve(line, top, lines.length === 1)),
-    cursor !== null && svg("path", { class: "cursor", d: `M${at} 0V${HEIGHT}` }));
-  const reading = ({ label, color, values }) => h("span", {},
-    h("i", { class: `key ${color}` }), label === "now" && cursor !== null ? "" : `${label} `, h("b", {}, format(values[at])));
-  const figure = h("figure", { class: "card chart" },
-    h("figcaption", {}, h("h2", {}, title), h("span", {}, h("span", { class: "soft" }, "last 5 min "), h("strong", {}, headline))),
+    cursor !== null && svg("path", { class: "cursor", d: `M${at} 0V${HEIGHT}` }),
+  );
+  const reading = ({ label, color, values }) =>
+    h(
+      "span",
+      {},
+      h("i", { class: `key ${color}` }),
+      label === "now" && cursor !== null ? "" : `${label} `,
+      h("b", {}, format(values[at])),
+    );
+  const figure = h(
+    "figure",
+    { class: "card chart" },
+    h(
+      "figcaption",
+      {},
+      h("h2", {}, title),
+      h("span", {}, h("span", { class: "soft" }, "last 5 min "), h("strong", {}, headline)),
+    ),
     h("div", { class: "legend" }, lines.map(reading)),
-    h("div", { class: "axes" },
-      h("div", { class: "scale", "aria-hidden": "true" }, [top, top / 2].map((y) => h("span", {}, format(y, top))), h("span", {}, "0")),
-      h("div", { class: "plot", tabindex: 0, role: "img", "data-last": last, "data-at": at,
-        "aria-label": `${title} since ${timeOfDay(times[0], false)}, with a peak of ${format(peak)}` }, plot),
-      h("div", { class: "times" }, h("span", {}, timeOfDay(times[0], false)),
-        h("b", {}, cursor !== null && timeOfDay(times[at])), h("span", {}, timeOfDay(times[last], false)))));
+    h(
+      "div",
+      { class: "axes" },
+      h(
+        "div",
+        { class: "scale", "aria-hidden": "true" },
+        [top, top / 2].map((y) => h("span", {}, format(y, top))),
+        h("span", {}, "0"),
+      ),
+      h(
+        "div",
+        {
+          class: "plot",
+          tabindex: 0,
+          role: "img",
+          "data-last": last,
+          "data-at": at,
+          "aria-label": `${title} since ${timeOfDay(times[0], false)}, with a peak of ${format(peak)}`,
+        },
+        plot,
+      ),
+      h(
+        "div",
+        { class: "times" },
+        h("span", {}, timeOfDay(times[0], false)),
+        h("b", {}, cursor !== null && timeOfDay(times[at])),
+        h("span", {}, timeOfDay(times[last], false)),
+      ),
+    ),
+  );
   figure.redraw = () => chart(model);
   return figure;
 }
@@ -67,12 +131,20 @@ function roundUp(value) {
 /** Draws a line with gaps where there is no value. A single point becomes a dot. */
 function curve({ color, values }, top, isFilled) {
   const point = (value, x) => `${x} ${(HEIGHT - (value / top) * HEIGHT).toFixed(1)}`;
-  const step = (value, x) => ((values[x - 1] ?? null) === null ? `M${point(value, x)}h0` : `L${point(value, x)}`);
+  const step = (value, x) =>
+    (values[x - 1] ?? null) === null ? `M${point(value, x)}h0` : `L${point(value, x)}`;
   const d = values.map((value, x) => (value === null ? "" : step(value, x))).join("");
   const isAlone = (value, x) => value !== null && (values[x - 1] ?? values[x + 1] ?? null) === null;
-  const dots = values.map((value, x) => (isAlone(value, x) ? `M${point(value, x)}h0` : "")).join("");
-  return svg("g", { class: color }, dots !== "" && svg("path", { class: "dots", d: dots }),
-    isFilled && svg("path", { class: "area", d: `${d}V${HEIGHT}H0Z` }), svg("path", { class: "line", d }));
+  const dots = values
+    .map((value, x) => (isAlone(value, x) ? `M${point(value, x)}h0` : ""))
+    .join("");
+  return svg(
+    "g",
+    { class: color },
+    dots !== "" && svg("path", { class: "dots", d: dots }),
+    isFilled && svg("path", { class: "area", d: `${d}V${HEIGHT}H0Z` }),
+    svg("path", { class: "line", d }),
+  );
 }
 
 /** Lets the pointer and the arrow keys select a point in the charts under `root`. */
@@ -86,7 +158,9 @@ export function watchCharts(root) {
   const point = ({ target, clientX }) => {
     const plot = target.closest(".plot");
     const box = plot?.getBoundingClientRect();
-    select(plot && within(plot, Math.round(((clientX - box.left) / box.width) * plot.dataset.last)));
+    select(
+      plot && within(plot, Math.round(((clientX - box.left) / box.width) * plot.dataset.last)),
+    );
   };
   root.addEventListener("pointermove", point);
   root.addEventListener("pointerdown", point);
@@ -108,14 +182,32 @@ export function timeline(spans) {
   const rectangle = (span) => {
     const width = Math.max(0.4, share(span.to_ms - span.from_ms));
     const x = Math.min(100 - width, share(span.from_ms - from));
-    return svg("rect", { class: tone(span.state), x: `${x}%`, width: `${width}%`, height: "100%" }, svg("title", {}, describe(span)));
+    return svg(
+      "rect",
+      { class: tone(span.state), x: `${x}%`, width: `${width}%`, height: "100%" },
+      svg("title", {}, describe(span)),
+    );
   };
   const isOnline = (span) => span.state === "online";
   const states = [...new Set(spans.map((span) => span.state))];
-  return h("div", { class: "timeline" },
-    svg("svg", { role: "img", "aria-label": spans.slice(-5).map(describe).join("; ") },
-      spans.toSorted((a, b) => isOnline(b) - isOnline(a)).map(rectangle)),
-    h("div", { class: "times" }, h("span", {}, dateAndTime(from, false)),
-      h("div", { class: "legend" }, states.map((state) => h("span", {}, h("i", { class: `key ${tone(state)}` }), state))),
-      h("span", {}, "now")));
+  return h(
+    "div",
+    { class: "timeline" },
+    svg(
+      "svg",
+      { role: "img", "aria-label": spans.slice(-5).map(describe).join("; ") },
+      spans.toSorted((a, b) => isOnline(b) - isOnline(a)).map(rectangle),
+    ),
+    h(
+      "div",
+      { class: "times" },
+      h("span", {}, dateAndTime(from, false)),
+      h(
+        "div",
+        { class: "legend" },
+        states.map((state) => h("span", {}, h("i", { class: `key ${tone(state)}` }), state)),
+      ),
+      h("span", {}, "now"),
+    ),
+  );
 }

@@ -4,7 +4,10 @@
 const INVISIBLE = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
 const visible = (value) =>
-  String(value).replace(INVISIBLE, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  String(value).replace(
+    INVISIBLE,
+    (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
 
 const isPresent = (value) => value !== null && value !== undefined && value !== false;
 
@@ -18,7 +21,8 @@ function fill(element, attributes, children) {
 }
 
 /** Creates an HTML element. Attributes and children that are null or false are left out. */
-export const h = (tag, attributes, ...children) => fill(document.createElement(tag), attributes, children);
+export const h = (tag, attributes, ...children) =>
+  fill(document.createElement(tag), attributes, children);
 
 /** Creates an SVG element. */
 export const svg = (tag, attributes, ...children) =>
@@ -50,10 +54,12 @@ function patchElement(old, element) {
     if (!element.hasAttribute(name)) old.removeAttribute(name);
   }
   for (const attribute of element.attributes) {
-    if (old.getAttribute(attribute.name) !== attribute.value) old.setAttribute(attribute.name, attribute.value);
+    if (old.getAttribute(attribute.name) !== attribute.value)
+      old.setAttribute(attribute.name, attribute.value);
   }
   old.redraw = element.redraw;
   old.onclick = element.onclick;
   patch(old, element);
-  if ((isReset || old instanceof HTMLSelectElement) && old !== document.activeElement) old.value = value;
+  if ((isReset || old instanceof HTMLSelectElement) && old !== document.activeElement)
+    old.value = value;
 }

@@ -2,16 +2,43 @@
 
 import { SLOW } from "./api.js";
 import {
-  badge, card, commaList, cursorPager, detail, empty, endpointLink, filters, heading, pager, relativeTime,
-  searchField, selectField, soft, table,
+  badge,
+  card,
+  commaList,
+  cursorPager,
+  detail,
+  empty,
+  endpointLink,
+  filters,
+  heading,
+  pager,
+  relativeTime,
+  searchField,
+  selectField,
+  soft,
+  table,
 } from "./components.js";
 import { h } from "./dom.js";
-import { NONE, bytes, capitalized, count, millis, perSecond, percent, plural, sentence, words } from "./format.js";
+import {
+  NONE,
+  bytes,
+  capitalized,
+  count,
+  millis,
+  perSecond,
+  percent,
+  plural,
+  sentence,
+  words,
+} from "./format.js";
 import { href, hrefWith } from "./router.js";
 
 const PAGE_ROWS = 50;
 
-const ifActive = (cell) => ({ traffic }) => (traffic.requests > 0 ? cell(traffic) : soft(NONE));
+const ifActive =
+  (cell) =>
+  ({ traffic }) =>
+    traffic.requests > 0 ? cell(traffic) : soft(NONE);
 
 const RESTRICTIONS = {
   // The API does not report which of these credentials the agent requires.
@@ -25,16 +52,25 @@ const RESTRICTIONS = {
 /** Describes who may connect to an online endpoint. */
 export function accessText({ access }) {
   if (!access) return access;
-  if (access.includes("undeclared")) return access.includes("blocked") ? "nobody (needs --public)" : "only public paths";
-  const names = access.filter((name) => name !== "denylist").map((name) => RESTRICTIONS[name] ?? name);
-  return (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (with a denylist)" : "");
+  if (access.includes("undeclared"))
+    return access.includes("blocked") ? "nobody (needs --public)" : "only public paths";
+  const names = access
+    .filter((name) => name !== "denylist")
+    .map((name) => RESTRICTIONS[name] ?? name);
+  return (
+    (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (with a denylist)" : "")
+  );
 }
 
-export const publicLink = (url) => /^https?:\/\//.test(url ?? "") && h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);
+export const publicLink = (url) =>
+  /^https?:\/\//.test(url ?? "") && h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);
 
 /** Explains a state, or points out that a working service rejects everything, as one does that distrusts the proxy. */
-export const finding = ({ diagnosis, traffic }) => diagnosis ??
-  (traffic.service_4xx > 0 && traffic.service_4xx >= traffic.requests ? "the service answered every request with a 4xx status" : null);
+export const finding = ({ diagnosis, traffic }) =>
+  diagnosis ??
+  (traffic.service_4xx > 0 && traffic.service_4xx >= traffic.requests
+    ? "the service answered every request with a 4xx status"
+    : null);
 
 /** Copies a text. Unlike the Clipboard API, this also works without HTTPS. */
 function copyText(text) {
@@ -48,9 +84,16 @@ function copyText(text) {
   return isCopied;
 }
 
-const copyUrlButton = (url, endpoint) => url && Object.assign(h("button", { type: "button", "aria-label": `Copy the URL of ${endpoint}` }, "Copy URL"), {
-  onclick: ({ target }) => { if (copyText(url)) target.textContent = "Copied"; },
-});
+const copyUrlButton = (url, endpoint) =>
+  url &&
+  Object.assign(
+    h("button", { type: "button", "aria-label": `Copy the URL of ${endpoint}` }, "Copy URL"),
+    {
+      onclick: ({ target }) => {
+        if (copyText(url)) target.textContent = "Copied";
+      },
+    },
+  );
 
 /** Offers to copy an endpoint's URL, and leads to the objects that concern the endpoint. */
 const endpointActions = ({ endpoint, protocol, urls }) => [
@@ -69,29 +112,76 @@ const tunnelsCell = (row) => [
 
 // These columns must fit a window of 1,024 px, also in a wide font such as DejaVu Sans.
 const ENDPOINT_COLUMNS = [
-  { label: "Endpoint", sort: "name", kind: "fluid wide", cell: (row) => [endpointLink(row.endpoint, row.protocol), detail(publicLink(row.urls?.[0]))] },
+  {
+    label: "Endpoint",
+    sort: "name",
+    kind: "fluid wide",
+    cell: (row) => [endpointLink(row.endpoint, row.protocol), detail(publicLink(row.urls?.[0]))],
+  },
   { label: "Access", kind: "fluid", cell: (row) => accessText(row) ?? soft(NONE) },
-  { label: "State", sort: "state", kind: "prose", cell: (row) => [badge(row.stopped ? "stopped" : row.state), detail(sentence(finding(row)))] },
-  { label: "Requests", sort: "requests", kind: "number", cell: ifActive((one) => perSecond(one.rate)) },
-  { label: "Errors", sort: "errors", kind: "number", cell: ifActive((one) =>
-    (one.errors > 0 ? [h("span", { class: "bad" }, count(one.errors)), detail(percent(one.error_ratio))] : soft("0"))) },
+  {
+    label: "State",
+    sort: "state",
+    kind: "prose",
+    cell: (row) => [badge(row.stopped ? "stopped" : row.state), detail(sentence(finding(row)))],
+  },
+  {
+    label: "Requests",
+    sort: "requests",
+    kind: "number",
+    cell: ifActive((one) => perSecond(one.rate)),
+  },
+  {
+    label: "Errors",
+    sort: "errors",
+    kind: "number",
+    cell: ifActive((one) =>
+      one.errors > 0
+        ? [h("span", { class: "bad" }, count(one.errors)), detail(percent(one.error_ratio))]
+        : soft("0"),
+    ),
+  },
   { label: "p95", sort: "latency", kind: "number", cell: ifActive((one) => millis(one.p95_ms)) },
-  { label: "Data", sort: "bytes", kind: "number", cell: ifActive((one) => bytes(one.bytes_in + one.bytes_out)) },
+  {
+    label: "Data",
+    sort: "bytes",
+    kind: "number",
+    cell: ifActive((one) => bytes(one.bytes_in + one.bytes_out)),
+  },
   { label: "Tunnels", kind: "fluid", cell: tunnelsCell },
   { label: "Actions", kind: "prose actions", cell: endpointActions },
 ];
 
 const OFFLINE_COLUMNS = [
-  { label: "Endpoint", cell: (row) => [endpointLink(row.endpoint), detail(!row.was_online && "never online")] },
-  { label: "Why", kind: "prose", cell: (row) => [sentence(offlineCause(row).message), detail(sentence(offlineCause(row).hint))] },
+  {
+    label: "Endpoint",
+    cell: (row) => [endpointLink(row.endpoint), detail(!row.was_online && "never online")],
+  },
+  {
+    label: "Why",
+    kind: "prose",
+    cell: (row) => [sentence(offlineCause(row).message), detail(sentence(offlineCause(row).hint))],
+  },
   { label: "Offline since", cell: (row) => relativeTime(row.since_ms) },
   { label: "Last agent", cell: (row) => [row.agent ?? NONE, detail(row.address)] },
   { label: "Subject", cell: (row) => row.subject },
 ];
 
-const endpointTabs = (active, search) => h("nav", { class: "tabs", "aria-label": "Endpoint lists" },
-  [["endpoints", "Current"], ["offline", "Offline"]].map(([section, label]) =>
-    h("a", { href: href(section, "", { search }), "aria-current": section === active && "page" }, label)));
+const endpointTabs = (active, search) =>
+  h(
+    "nav",
+    { class: "tabs", "aria-label": "Endpoint lists" },
+    [
+      ["endpoints", "Current"],
+      ["offline", "Offline"],
+    ].map(([section, label]) =>
+      h(
+        "a",
+        { href: href(section, "", { search }), "aria-current": section === active && "page" },
+        label,
+      ),
+    ),
+  );
 
 export async function endpointsView(loader, { query }) {
   const { state, sort = "state" } = query;
@@ -103,24 +193,49 @@ export async function endpointsView(loader, { query }) {
     // A search must also find the customer whose agent is gone.
     search && loader.get("offline", { search, limit: 10 }, SLOW),
   ]);
-  const states = ["failing", "unhealthy", "slow", "ok", "idle"].map((name) => [name, name === "ok" ? "OK" : capitalized(name)]);
-  const nothing = search || state || offset
-    ? "No current endpoint matches."
-    : ["No agent is connected yet. To expose a service on port 3000, run ", h("code", {}, "pico agent http my-endpoint 3000 --public"), "."];
+  const states = ["failing", "unhealthy", "slow", "ok", "idle"].map((name) => [
+    name,
+    name === "ok" ? "OK" : capitalized(name),
+  ]);
+  const nothing =
+    search || state || offset
+      ? "No current endpoint matches."
+      : [
+          "No agent is connected yet. To expose a service on port 3000, run ",
+          h("code", {}, "pico agent http my-endpoint 3000 --public"),
+          ".",
+        ];
   return [
     heading("Endpoints", soft("Online, or requested in the last 5 minutes")),
     endpointTabs("endpoints", search),
-    card(list ? plural(list.total, "endpoint") : "Endpoints",
-      filters(searchField("search", "Search endpoints"),
-        selectField("state", "State", [["", "All states"], ["attention", "Needs attention"], ...states])),
+    card(
+      list ? plural(list.total, "endpoint") : "Endpoints",
+      filters(
+        searchField("search", "Search endpoints"),
+        selectField("state", "State", [
+          ["", "All states"],
+          ["attention", "Needs attention"],
+          ...states,
+        ]),
+      ),
       table(ENDPOINT_COLUMNS, list?.endpoints, nothing, { sort, order }),
-      list?.approximate && empty("So many endpoints are active that only the highest are ranked exactly."),
-      list && pager(`${count(offset + 1)} to ${count(offset + list.endpoints.length)} of ${count(list.total)}`, {
-        "Previous page": offset > 0 && { offset: Math.max(0, offset - PAGE_ROWS) },
-        "Next page": list.next !== null && { offset: list.next },
-      })),
-    offline?.total > 0 && card(plural(offline.total, "offline endpoint"),
-      h("a", { href: href("offline", "", { search }) }, "All"), table(OFFLINE_COLUMNS, offline.items)),
+      list?.approximate &&
+        empty("So many endpoints are active that only the highest are ranked exactly."),
+      list &&
+        pager(
+          `${count(offset + 1)} to ${count(offset + list.endpoints.length)} of ${count(list.total)}`,
+          {
+            "Previous page": offset > 0 && { offset: Math.max(0, offset - PAGE_ROWS) },
+            "Next page": list.next !== null && { offset: list.next },
+          },
+        ),
+    ),
+    offline?.total > 0 &&
+      card(
+        plural(offline.total, "offline endpoint"),
+        h("a", { href: href("offline", "", { search }) }, "All"),
+        table(OFFLINE_COLUMNS, offline.items),
+      ),
   ];
 }
 
@@ -130,18 +245,37 @@ export async function endpointsView(loader, { query }) {
  */
 export function offlineCause({ message, hint, reason, last_refusal: refusal }) {
   if (refusal?.source !== "node" || refusal.reason === reason) return { message, hint };
-  return { message: `${sentence(message)} Reconnecting failed: ${refusal.message}`, hint: refusal.hint ?? hint };
+  return {
+    message: `${sentence(message)} Reconnecting failed: ${refusal.message}`,
+    hint: refusal.hint ?? hint,
+  };
 }
 
 export async function offlineView(loader, { query: { search, reason, after } }) {
-  const list = await loader.get("offline", { search: search?.trim(), reason, after, limit: PAGE_ROWS }, SLOW);
-  const only = reason && h("a", { href: hrefWith({ reason: null, after: null }), title: "Remove this filter" }, `${words(reason)} ×`);
+  const list = await loader.get(
+    "offline",
+    { search: search?.trim(), reason, after, limit: PAGE_ROWS },
+    SLOW,
+  );
+  const only =
+    reason &&
+    h(
+      "a",
+      { href: hrefWith({ reason: null, after: null }), title: "Remove this filter" },
+      `${words(reason)} ×`,
+    );
   return [
     heading("Endpoints", soft("Offline, most recent first")),
     endpointTabs("offline", search),
-    card(list ? plural(list.total, "offline endpoint") : "Offline endpoints",
+    card(
+      list ? plural(list.total, "offline endpoint") : "Offline endpoints",
       filters(searchField("search", "Search endpoints"), only),
-      table(OFFLINE_COLUMNS, list?.items, search || reason ? "No offline endpoint matches." : "No endpoint is offline."),
-      cursorPager(list)),
+      table(
+        OFFLINE_COLUMNS,
+        list?.items,
+        search || reason ? "No offline endpoint matches." : "No endpoint is offline.",
+      ),
+      cursorPager(list),
+    ),
   ];
 }

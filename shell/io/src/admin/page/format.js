@@ -3,10 +3,15 @@
 
 export const NONE = "–";
 
-const orNone = (format) => (value, ...rest) => (value === null || value === undefined ? NONE : format(value, ...rest));
+const orNone =
+  (format) =>
+  (value, ...rest) =>
+    value === null || value === undefined ? NONE : format(value, ...rest);
 
 const rounded = (value) =>
-  value >= 100 ? Math.round(value).toLocaleString("en") : String(Number(value.toPrecision(value >= 1 ? 3 : 2)));
+  value >= 100
+    ? Math.round(value).toLocaleString("en")
+    : String(Number(value.toPrecision(value >= 1 ? 3 : 2)));
 
 export const count = orNone((value) => value.toLocaleString("en"));
 
@@ -14,7 +19,8 @@ export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 
 
 /** Formats a rate per second, in a larger unit if `scale` is low. */
 export const perSecond = orNone((value, scale = value) => {
-  const [seconds, unit] = scale === 0 || scale >= 0.1 ? [1, "s"] : scale * 60 >= 0.1 ? [60, "min"] : [3600, "h"];
+  const [seconds, unit] =
+    scale === 0 || scale >= 0.1 ? [1, "s"] : scale * 60 >= 0.1 ? [60, "min"] : [3600, "h"];
   return `${rounded(value * seconds)}/${unit}`;
 });
 
@@ -26,7 +32,10 @@ export const percent = orNone((ratio) => {
 });
 
 export const millis = orNone((ms) =>
-  ms >= 1000 ? `${rounded(ms / 1000)} s` : `${ms >= 10 ? Math.round(ms) : Number(ms.toFixed(ms >= 1 ? 1 : 2))} ms`);
+  ms >= 1000
+    ? `${rounded(ms / 1000)} s`
+    : `${ms >= 10 ? Math.round(ms) : Number(ms.toFixed(ms >= 1 ? 1 : 2))} ms`,
+);
 
 export const bytes = orNone((value) => {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
@@ -34,7 +43,11 @@ export const bytes = orNone((value) => {
 });
 
 export const duration = orNone((seconds) => {
-  for (const [size, unit] of [[86400, "d"], [3600, "h"], [60, "min"]]) {
+  for (const [size, unit] of [
+    [86400, "d"],
+    [3600, "h"],
+    [60, "min"],
+  ]) {
     if (seconds >= size * (unit === "d" ? 2 : 1)) return `${Math.floor(seconds / size)} ${unit}`;
   }
   return `${Math.max(0, Math.floor(seconds))} s`;
@@ -44,8 +57,10 @@ export const duration = orNone((seconds) => {
 export const timeOfDay = (ms, withSeconds = true) =>
   new Date(ms).toLocaleTimeString("en-GB", { timeStyle: withSeconds ? "medium" : "short" });
 
-export const dateAndTime = orNone((ms, withSeconds = true) =>
-  `${new Date(ms).toLocaleDateString("en", { month: "short", day: "numeric" })}, ${timeOfDay(ms, withSeconds)}`);
+export const dateAndTime = orNone(
+  (ms, withSeconds = true) =>
+    `${new Date(ms).toLocaleDateString("en", { month: "short", day: "numeric" })}, ${timeOfDay(ms, withSeconds)}`,
+);
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 

@@ -41,12 +41,15 @@ async function checkToken(token) {
 /** Returns a pasted token, or the invite in a pasted message. The node finds the invite's end. */
 function pastedToken(text) {
   const start = text.search(/pico\daea/i);
-  return start < 0 ? text.trim().replace(/^Bearer\s+/i, "") : text.slice(start).replace(/[^a-z\d]/gi, "");
+  return start < 0
+    ? text.trim().replace(/^Bearer\s+/i, "")
+    : text.slice(start).replace(/[^a-z\d]/gi, "");
 }
 
 /** Shows the parts of the page that are for tenants, or those that are for operators. */
 export function showAudience(isTenant) {
-  for (const part of document.querySelectorAll("[data-for]")) part.hidden = (part.dataset.for === "tenant") !== isTenant;
+  for (const part of document.querySelectorAll("[data-for]"))
+    part.hidden = (part.dataset.for === "tenant") !== isTenant;
 }
 
 export function watchLogin(onSignIn) {

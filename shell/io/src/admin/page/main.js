@@ -50,7 +50,10 @@ const ABSENCES = {
   partial: "a worker did not reply",
 };
 
-const unknownView = () => [heading("Not found"), empty(h("a", { href: href("") }, "Go to the overview"))];
+const unknownView = () => [
+  heading("Not found"),
+  empty(h("a", { href: href("") }, "Go to the overview")),
+];
 
 // The view on the screen, and when it was loaded.
 let shown = null;
@@ -60,7 +63,12 @@ let refreshTimer;
 async function refresh() {
   clearTimeout(refreshTimer);
   if (isSigningIn()) return;
-  const [number, started, route, loader] = [++refreshes, performance.now(), currentRoute(), new Loader()];
+  const [number, started, route, loader] = [
+    ++refreshes,
+    performance.now(),
+    currentRoute(),
+    new Loader(),
+  ];
   const section = SECTIONS.get(route.section);
   const path = href(route.section, route.name);
   for (const tab of byId("navigation").children) {
@@ -93,7 +101,10 @@ async function loadView(section, loader, route) {
 }
 
 function schedule(delay) {
-  refreshTimer = setTimeout(() => (byId("live").checked && !document.hidden ? refresh() : schedule(delay)), delay);
+  refreshTimer = setTimeout(
+    () => (byId("live").checked && !document.hidden ? refresh() : schedule(delay)),
+    delay,
+  );
 }
 
 function showView(content, loader, path) {
@@ -108,7 +119,9 @@ function showView(content, loader, path) {
   }
   shown = { path, hash: location.hash, time: Date.now() };
   byId("node").textContent = identity.tenant ?? loader.node ?? byId("node").textContent;
-  const missing = [...loader.missing].map(([node, reason]) => `${node} (${ABSENCES[reason] ?? words(reason)})`);
+  const missing = [...loader.missing].map(
+    ([node, reason]) => `${node} (${ABSENCES[reason] ?? words(reason)})`,
+  );
   const incomplete = missing.length > 0 && `Data is missing from ${missing.sort().join(", ")}.`;
   showNotices([...loader.errors], incomplete || [...loader.warnings].map(sentence).join(" "));
 }
@@ -124,7 +137,15 @@ function showFailure(error, path) {
 
 function showNotices(errors, warning) {
   const notice = (color, text) => text && h("p", { class: `notice ${color}` }, text);
-  patch(byId("notices"), h("div", {}, errors.map((text) => notice("bad", text)), notice("warn", warning)));
+  patch(
+    byId("notices"),
+    h(
+      "div",
+      {},
+      errors.map((text) => notice("bad", text)),
+      notice("warn", warning),
+    ),
+  );
 }
 
 function watchForms(root) {
@@ -150,7 +171,10 @@ watchLogin(refresh);
 watchCharts(byId("view"));
 watchForms(byId("view"));
 for (const event of ["hashchange", "refresh"]) addEventListener(event, refresh);
-for (const [target, event] of [[byId("live"), "change"], [document, "visibilitychange"]]) {
+for (const [target, event] of [
+  [byId("live"), "change"],
+  [document, "visibilitychange"],
+]) {
   target.addEventListener(event, () => byId("live").checked && !document.hidden && refresh());
 }
 byId("skip").addEventListener("click", () => byId(isSigningIn() ? "token" : "view").focus());

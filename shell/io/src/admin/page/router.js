@@ -5,7 +5,9 @@ export function queryString(parameters) {
   const pairs = Object.entries(parameters).filter(([, value]) => value);
   // The cursors of the tunnel list contain colons, and are not percent-decoded.
   const encode = (text) => encodeURIComponent(text).replaceAll("%3A", ":");
-  return pairs.map(([name, value], at) => `${at ? "&" : "?"}${encode(name)}=${encode(value)}`).join("");
+  return pairs
+    .map(([name, value], at) => `${at ? "&" : "?"}${encode(name)}=${encode(value)}`)
+    .join("");
 }
 
 /** Returns the link to a view. It always starts with `#`, whatever the name. */
@@ -13,9 +15,12 @@ export const href = (section, name = "", parameters = {}) =>
   `#/${section}${name && `/${encodeURIComponent(name)}`}${queryString(parameters)}`;
 
 export function currentRoute() {
-  const [, section = "", name = "", query = ""] = /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
+  const [, section = "", name = "", query = ""] =
+    /^#\/([^/?]*)\/?([^?]*)\??(.*)$/.exec(location.hash) ?? [];
   // Unlike decodeURIComponent, URLSearchParams accepts malformed escapes.
-  const decoded = new URLSearchParams(`name=${name.replace(/[+&]/g, encodeURIComponent)}`).get("name");
+  const decoded = new URLSearchParams(`name=${name.replace(/[+&]/g, encodeURIComponent)}`).get(
+    "name",
+  );
   return { section, name: decoded, query: Object.fromEntries(new URLSearchParams(query)) };
 }
 

@@ -3,7 +3,15 @@
 import { identity, ifUnchanged, objectPath, remove, save, send } from "./api.js";
 import { badge, card, cursorPager, empty, facts, relativeTime, table } from "./components.js";
 import { credentialsCard } from "./credentials.js";
-import { button, choiceField, confirmAction, createButton, inputField, openForm, textField } from "./dialogs.js";
+import {
+  button,
+  choiceField,
+  confirmAction,
+  createButton,
+  inputField,
+  openForm,
+  textField,
+} from "./dialogs.js";
 import { h } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { manageHeading, objectFilters, objectParameters, tenantLink } from "./manage.js";
@@ -18,18 +26,31 @@ const TENANT_LIMITS = [
   { name: "bandwidth", label: "Bandwidth", unit: MIB, format: (value) => `${bytes(value)}/s` },
 ];
 
-const limitText = ({ name, format }, { limits }) => (limits[name] ? format(limits[name]) : "Unlimited");
+const limitText = ({ name, format }, { limits }) =>
+  limits[name] ? format(limits[name]) : "Unlimited";
 
 const tenantState = (tenant) =>
-  badge(tenant.suspended ? "suspended" : tenant.warning_codes?.includes("revoked") ? "revoked" : "active");
+  badge(
+    tenant.suspended
+      ? "suspended"
+      : tenant.warning_codes?.includes("revoked")
+        ? "revoked"
+        : "active",
+  );
 
 const metadataText = (tenant, indent) =>
-  (Object.keys(tenant?.metadata ?? {}).length > 0 ? JSON.stringify(tenant.metadata, null, indent) : "");
+  Object.keys(tenant?.metadata ?? {}).length > 0
+    ? JSON.stringify(tenant.metadata, null, indent)
+    : "";
 
 const TENANT_COLUMNS = [
   { label: "Tenant", cell: (tenant) => tenantLink(tenant.name) },
   { label: "State", cell: tenantState },
-  ...TENANT_LIMITS.map((limit) => ({ label: limit.label, kind: "number", cell: (tenant) => limitText(limit, tenant) })),
+  ...TENANT_LIMITS.map((limit) => ({
+    label: limit.label,
+    kind: "number",
+    cell: (tenant) => limitText(limit, tenant),
+  })),
   { label: "Created", kind: "number", cell: (tenant) => relativeTime(tenant.created * 1000) },
 ];
 
@@ -38,73 +59,139 @@ export async function tenantsView(loader, { query }) {
   const list = await loader.get("/tenants", objectParameters(query));
   return [
     manageHeading("Tenants"),
-    card("Tenants and their limits", objectFilters(["active", "suspended"], createButton("Create tenant", () => editTenant(null))),
-      table(TENANT_COLUMNS, list?.tenants, query.tenant ? "No tenant has this name." : "No tenants."), cursorPager(list)),
+    card(
+      "Tenants and their limits",
+      objectFilters(
+        ["active", "suspended"],
+        createButton("Create tenant", () => editTenant(null)),
+      ),
+      table(
+        TENANT_COLUMNS,
+        list?.tenants,
+        query.tenant ? "No tenant has this name." : "No tenants.",
+      ),
+      cursorPager(list),
+    ),
   ];
 }
 
 export async function tenantView(loader, { name, query: { after, state } }) {
   const [tenant, credentials] = await Promise.all([
     loader.get(objectPath("tenants", name), {}, { expected: "not_found" }),
-    loader.get(objectPath("tenants", name, "credentials"), objectParameters({ after, state }), { expected: "not_found" }),
+    loader.get(objectPath("tenants", name, "credentials"), objectParameters({ after, state }), {
+      expected: "not_found",
+    }),
   ]);
-  if (!tenant) return [manageHeading(name), loader.errors.size === 0 && empty("This tenant does not exist.")];
-  const actions = identity.scope === "full" && h("div", { class: "buttons" },
-    button("Edit", () => editTenant(tenant)),
-    button(tenant.suspended ? "Resume" : "Suspend", () => toggleSuspension(tenant)),
-    button("Delete", () => deleteTenant(tenant), { class: "bad" }));
+  if (!tenant)
+    return [manageHeading(name), loader.errors.size === 0 && empty("This tenant does not exist.")];
+  const actions =
+    identity.scope === "full" &&
+    h(
+      "div",
+      { class: "buttons" },
+      button("Edit", () => editTenant(tenant)),
+      button(tenant.suspended ? "Resume" : "Suspend", () => toggleSuspension(tenant)),
+      button("Delete", () => deleteTenant(tenant), { class: "bad" }),
+    );
   const metadata = metadataText(tenant);
   return [
     manageHeading(name, tenantState(tenant), actions),
-    card("Limits", null, facts({
-      ...Object.fromEntries(TENANT_LIMITS.map((limit) => [limit.label, limitText(limit, tenant)])),
-      "Public ports": tenant.port_ranges ?? "None",
-    })),
+    card(
+      "Limits",
+      null,
+      facts({
+        ...Object.fromEntries(
+          TENANT_LIMITS.map((limit) => [limit.label, limitText(limit, tenant)]),
+        ),
+        "Public ports": tenant.port_ranges ?? "None",
+      }),
+    ),
     credentialsCard(name, credentials),
     metadata !== "" && card("Metadata", null, h("pre", { class: "metadata" }, metadata)),
   ];
 }
 
 function editTenant(tenant) {
-  const limitField = ({ name, label, unit }) => inputField(unit ? `${label} in MiB/s` : label, {
-    name, type: "number", min: unit ? 0 : 1, step: unit && "any", placeholder: "Unlimited",
-    value: tenant?.limits[name] && tenant.limits[name] / (unit ?? 1),
-  });
+  const limitField = ({ name, label, unit }) =>
+    inputField(unit ? `${label} in MiB/s` : label, {
+      name,
+      type: "number",
+      min: unit ? 0 : 1,
+      step: unit && "any",
+      placeholder: "Unlimited",
+      value: tenant?.limits[name] && tenant.limits[name] / (unit ?? 1),
+    });
   openForm({
     title: tenant ? `Edit tenant ${tenant.name}` : "Create tenant",
     fields: [
-      !tenant && inputField("Name", { name: "name", required: true }, "Lowercase letters and digits. The tenant owns the endpoints NAME and NAME-*."),
-      !tenant && choiceField("If these names are in use", "adopt", {
-        "": "Do not create the tenant",
-        yes: "Give them to the tenant, with their rules and domains",
-      }),
+      !tenant &&
+        inputField(
+          "Name",
+          { name: "name", required: true },
+          "Lowercase letters and digits. The tenant owns the endpoints NAME and NAME-*.",
+        ),
+      !tenant &&
+        choiceField("If these names are in use", "adopt", {
+          "": "Do not create the tenant",
+          yes: "Give them to the tenant, with their rules and domains",
+        }),
       h("div", { class: "pairs" }, TENANT_LIMITS.map(limitField)),
-      inputField("Public ports", { name: "ports", type: "number", min: 0, placeholder: "None", value: tenant?.ports }, "The number of ports to reserve."),
-      textField("Metadata", { name: "metadata", value: metadataText(tenant, 2), rows: 4 }, "A JSON object, which the tenant cannot read."),
+      inputField(
+        "Public ports",
+        { name: "ports", type: "number", min: 0, placeholder: "None", value: tenant?.ports },
+        "The number of ports to reserve.",
+      ),
+      textField(
+        "Metadata",
+        { name: "metadata", value: metadataText(tenant, 2), rows: 4 },
+        "A JSON object, which the tenant cannot read.",
+      ),
     ],
     async submit(values) {
-      const limits = Object.fromEntries(TENANT_LIMITS.map(({ name, unit = 1 }) => [name, values[name] ? Math.round(values[name] * unit) : null]));
+      const limits = Object.fromEntries(
+        TENANT_LIMITS.map(({ name, unit = 1 }) => [
+          name,
+          values[name] ? Math.round(values[name] * unit) : null,
+        ]),
+      );
       const ports = Number(values.ports);
       const path = objectPath("tenants", tenant?.name ?? values.name.trim());
       // JavaScript rounds large numbers, so unchanged metadata is not sent back.
-      if (tenant && values.metadata === metadataText(tenant, 2)) return send("PATCH", path, { limits, ports }, ifUnchanged(tenant));
+      if (tenant && values.metadata === metadataText(tenant, 2))
+        return send("PATCH", path, { limits, ports }, ifUnchanged(tenant));
       const adopt = values.adopt ? true : undefined;
-      const saved = await save(path, tenant, { limits, ports, adopt, metadata: JSON.parse(values.metadata.trim() || "{}") });
+      const saved = await save(path, tenant, {
+        limits,
+        ports,
+        adopt,
+        metadata: JSON.parse(values.metadata.trim() || "{}"),
+      });
       location.assign(href("tenants", saved.name));
       return saved;
     },
   });
 }
 
-const toggleSuspension = ({ name, suspended, etag }) => confirmAction(suspended ? "Resume" : "Suspend", `tenant ${name}`,
-  suspended ? "Its agents and clients can connect again." : "Its tunnels close, and its agents and clients are refused until you resume it.",
-  () => send("PATCH", objectPath("tenants", name), { suspended: !suspended }, ifUnchanged({ etag })));
+const toggleSuspension = ({ name, suspended, etag }) =>
+  confirmAction(
+    suspended ? "Resume" : "Suspend",
+    `tenant ${name}`,
+    suspended
+      ? "Its agents and clients can connect again."
+      : "Its tunnels close, and its agents and clients are refused until you resume it.",
+    () =>
+      send("PATCH", objectPath("tenants", name), { suspended: !suspended }, ifUnchanged({ etag })),
+  );
 
-const deleteTenant = ({ name, etag }) => confirmAction("Delete", `tenant ${name}`,
-  "This closes its tunnels, revokes its tokens, and deletes its rules, domains, ports, history and usage. "
-    + "To undo the deletion, you need a backup.",
-  async () => {
-    const response = await remove(objectPath("tenants", name), { etag });
-    location.assign(href("tenants"));
-    return response;
-  });
+const deleteTenant = ({ name, etag }) =>
+  confirmAction(
+    "Delete",
+    `tenant ${name}`,
+    "This closes its tunnels, revokes its tokens, and deletes its rules, domains, ports, history and usage. " +
+      "To undo the deletion, you need a backup.",
+    async () => {
+      const response = await remove(objectPath("tenants", name), { etag });
+      location.assign(href("tenants"));
+      return response;
+    },
+  );

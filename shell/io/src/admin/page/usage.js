@@ -21,21 +21,38 @@ export async function usageView(loader, { query }) {
   const { period = "month", from, to } = query;
   const parameters = { ...listParameters(query), period, from, to };
   const list = await loader.get("/usage", parameters);
-  const dateField = (name, label) => h("label", {}, soft(label), " ", h("input", { type: "date", name, value: query[name] ?? "" }));
+  const dateField = (name, label) =>
+    h("label", {}, soft(label), " ", h("input", { type: "date", name, value: query[name] ?? "" }));
   return [
     manageHeading("Usage", soft("Days and months are in UTC")),
     list?.warnings?.map((text) => h("p", { class: "notice warn" }, sentence(text))),
-    card("Traffic",
-      tenantFilters(selectField("period", "Period", [["", "By month"], ["day", "By day"]]),
-        dateField("from", "From"), dateField("to", "To"), button("Download CSV", () => downloadUsage(parameters))),
-      table(USAGE_COLUMNS, list?.usage, list?.next ? "No traffic on this page." : "No traffic in this period."), cursorPager(list)),
+    card(
+      "Traffic",
+      tenantFilters(
+        selectField("period", "Period", [
+          ["", "By month"],
+          ["day", "By day"],
+        ]),
+        dateField("from", "From"),
+        dateField("to", "To"),
+        button("Download CSV", () => downloadUsage(parameters)),
+      ),
+      table(
+        USAGE_COLUMNS,
+        list?.usage,
+        list?.next ? "No traffic on this page." : "No traffic in this period.",
+      ),
+      cursorPager(list),
+    ),
   ];
 }
 
 /** Saves the rows of all pages. A plain link could not send the token. */
 async function downloadUsage(parameters) {
   try {
-    const response = await fetchFromNode(`/usage${queryString({ ...parameters, after: null, limit: null, format: "csv" })}`);
+    const response = await fetchFromNode(
+      `/usage${queryString({ ...parameters, after: null, limit: null, format: "csv" })}`,
+    );
     if (!response.ok) throw new Error((await response.json()).error);
     const url = URL.createObjectURL(await response.blob());
     h("a", { href: url, download: "usage.csv" }).click();
