@@ -5,7 +5,7 @@ mod gossip;
 mod http1;
 mod http2;
 mod laws;
-mod rpc;
 mod node;
+mod rpc;
 mod simulator;
 mod ws;

@@ -3,7 +3,10 @@
 
 use pico_support::e2e::Runtime;
 
-pico_support::once!(settings_that_cannot_obtain_a_certificate_are_errors, the_eab_key_is_never_shown);
+pico_support::once!(
+    settings_that_cannot_obtain_a_certificate_are_errors,
+    the_eab_key_is_never_shown
+);
 
 const NO_STATE_DIR: &str = "without state-dir";
 

@@ -1,6 +1,8 @@
 //! End-to-end tests of the admin port and `pico status`.
 
-use pico_support::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
+use pico_support::e2e::{
+    Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until,
+};
 use pico_support::{scrape, table};
 use serde_json::Value;
 use std::collections::BTreeSet;

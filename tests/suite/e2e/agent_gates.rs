@@ -4,7 +4,9 @@ use crate::cluster::{node, wait_until_served};
 use crate::kit::Authority;
 use crate::tokens::Folder;
 use pico_laws::laws::passwords::basic;
-use pico_support::e2e::{Browser, Process, Response, Runtime, Server, Service, dead_address, until};
+use pico_support::e2e::{
+    Browser, Process, Response, Runtime, Server, Service, dead_address, until,
+};
 use serde_json::{Value, json};
 use std::fs;
 

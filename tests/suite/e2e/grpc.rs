@@ -1,7 +1,9 @@
 //! Tests gRPC through Pico, with a client and a service that both use Python's `grpcio`.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_support::e2e::{Agent, Process, Runtime, Server, TOKIO, isolated, python_with, skip_without};
+use pico_support::e2e::{
+    Agent, Process, Runtime, Server, TOKIO, isolated, python_with, skip_without,
+};
 use std::path::Path;
 use std::process::Command;
 

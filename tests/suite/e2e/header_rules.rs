@@ -2,7 +2,9 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_support::e2e::{Agent, Browser, Load, Pace, Pair, Process, Runtime, Server, Service, until};
+use pico_support::e2e::{
+    Agent, Browser, Load, Pace, Pair, Process, Runtime, Server, Service, until,
+};
 
 pico_support::on_each_pair!(flags_set_and_remove_headers);
 

@@ -1,7 +1,9 @@
 //! Tests of the process lifecycle: startup, startup errors, load sharing between agents, and
 //! crashes.
 
-use pico_support::e2e::{Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until};
+use pico_support::e2e::{
+    Agent, Client, Ended, Pair, Runtime, Server, Service, dead_address, until,
+};
 use pico_support::table;
 use std::collections::BTreeMap;
 use std::net::TcpListener;

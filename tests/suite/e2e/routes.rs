@@ -2,7 +2,9 @@
 #![cfg(unix)]
 
 use crate::tokens::Folder;
-use pico_support::e2e::{Agent, Response, Runtime, Server, Service, deploy, reserved_address, until};
+use pico_support::e2e::{
+    Agent, Response, Runtime, Server, Service, deploy, reserved_address, until,
+};
 
 pico_support::once!(
     flags_route_paths_to_services_and_folders,

@@ -346,7 +346,7 @@ fn usage_error_prints_one_line_and_exits_with_2() {
             "/no/such/place/small.yaml: ",
         ),
         (&["run", "--seed", "-1"], "'-1' for '--seed <SEED>'"),
-        (&["run", "--seed", "1", "--for", "300years"], "heal must be at most 30days"),
+        (&["run", "--seed", "1", "--for", "300years"], "heal must be at most 720h"),
         (&["run", "--seed", "1", "--set", "shape.http-timeout=5s"], "must be 30s to 2m"),
         (&["run", "--seed", "1", "--set", "shape=3"], "expected a mapping"),
         (&["run", "--scenario", "rolling-nodes", "--nodes", "9"], "the last of 9 hosts at 7m 20s"),

@@ -1,9 +1,9 @@
 //! Regression tests: replays the saved cases that once violated an invariant.
 
 use pico_sim::case::Case;
-use pico_support::effort;
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
+use pico_support::effort;
 use std::fs;
 use std::path::PathBuf;
 

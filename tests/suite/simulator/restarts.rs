@@ -7,8 +7,8 @@ use crate::simulator::kit::{
 use core::time::Duration;
 use pico_core::Instant;
 use pico_sim::case::{Case, Fault, Kind, Role, Span, TcpWay};
-use pico_support::effort;
 use pico_sim::run::Run;
+use pico_support::effort;
 
 const RESTART_AT: Span = Span::secs(20);
 /// How much longer than a crash a graceful stop may refuse a client.

@@ -3,10 +3,10 @@
 use core::time::Duration;
 use pico_sim::actors::Answer;
 use pico_sim::case::{Case, Fault, Member};
-use pico_support::effort;
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 use pico_sim::scenario;
+use pico_support::effort;
 use std::fs;
 use std::path::PathBuf;
 

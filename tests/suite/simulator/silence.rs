@@ -7,8 +7,8 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::log_event::LogEvent;
 use pico_sim::case::{Case, Chance, Fault, Link, Span, TcpWay, Traffic};
-use pico_support::effort;
 use pico_sim::run::Run;
+use pico_support::effort;
 use std::collections::BTreeMap;
 
 const AVOIDED: u8 = 43;

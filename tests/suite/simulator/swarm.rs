@@ -2,11 +2,11 @@
 //! reach every coverage point.
 
 use pico_sim::case::{Case, Swarm};
-use pico_support::effort;
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 use pico_sim::scenario;
 use pico_sim::sometimes::{self, Point};
+use pico_support::effort;
 use std::path::Path;
 use std::sync::Mutex;
 

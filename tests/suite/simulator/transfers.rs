@@ -2,8 +2,8 @@
 //! fresh.
 
 use core::time::Duration;
-use pico_support::effort;
 use pico_sim::run::transfer::{Comparison, Hop, Protocol, Sender, Transfer};
+use pico_support::effort;
 use std::sync::Mutex;
 
 const MIB: usize = 1024 * 1024;

@@ -1,8 +1,8 @@
 //! `pico init`.
 
 use super::{Machine, Run, setting};
-use pico_support::e2e::{Runtime, configure_network, hide_profiles};
 use pico_sim::init;
+use pico_support::e2e::{Runtime, configure_network, hide_profiles};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -1,8 +1,8 @@
 //! Every change and every report states who can reach an address (`spec/audience.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::deployment::{ANN, Deployment, OFFICE, listener};
 use crate::node::connections::inherit::{PASSWORD, warns};
+use crate::node::deployment::{ANN, Deployment, OFFICE, listener};
 use serde_json::{Value, json};
 
 fn changes(response: &Value) -> Vec<String> {

@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::api::usage::{cluster, serve_on};
 use crate::node::kit::Rig;
 use crate::node::management_kit::{UNIX, backup, call, node, ok, restore, send};
-use crate::node::api::usage::{cluster, serve_on};
 use pico_core::UnixTime;
 use pico_core::host::Address;
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record, VALUE_MAX};

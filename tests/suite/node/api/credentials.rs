@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::connections::inherit::PASSWORD;
 use crate::node::deployment::{ANN, Deployment, STRANGER, listener};
 use crate::node::history_kit::story;
-use crate::node::connections::inherit::PASSWORD;
 use crate::node::kit::admin::response;
 use crate::node::kit::{Agent, At, Cluster, Rig, instance_id, route_key};
 use crate::node::management_kit::{UNIX, backup, call, exchange, managed, ok, restore, send};

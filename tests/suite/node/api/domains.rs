@@ -1,10 +1,10 @@
 //! Claims, DNS checks and the status of managed domains (`spec/domains.md`). The tests play DNS.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::control_plane::snapshot::{Site, rules};
 use crate::node::kit::Rig;
 use crate::node::kit::admin::response;
 use crate::node::management_kit::{UNIX, call, exchange, managed, ok, send};
-use crate::node::control_plane::snapshot::{Site, rules};
 use pico_core::auth::Grant;
 use pico_core::host::{Address, Port};
 use pico_core::internal::admin::Caller;

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::connections::inherit::{PASSWORD, node, set_file, visit, warns};
+use crate::node::connections::tcp_tokens::tcp_agent;
 use crate::node::kit::{Agent, Rig};
 use crate::node::management_kit::ok;
-use crate::node::connections::tcp_tokens::tcp_agent;
 use pico_core::host::Port;
 use pico_core::internal::agent::AccessReport;
 use pico_core::log_event::{LogEvent, Refuser, Restriction};

@@ -4,9 +4,7 @@
 
 use crate::node::kit::admin::response;
 use crate::node::kit::{Cluster, Rig};
-use crate::node::management_kit::{
-    UNIX, backup, call, exchange, managed, node, ok, restore, send,
-};
+use crate::node::management_kit::{UNIX, backup, call, exchange, managed, node, ok, restore, send};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::records::Kind;

@@ -1,11 +1,11 @@
 //! Stored rules admit nobody whom they refused in the release that wrote them (`spec/protection.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::deployment::{ANN, file_rules, with_storage};
+use crate::node::api::recovery::save;
 use crate::node::connections::inherit::{ADMITTED, PASSWORD, TOKEN, node, visit};
+use crate::node::deployment::{ANN, file_rules, with_storage};
 use crate::node::kit::{Agent, Cluster, Rig, START, default_config};
 use crate::node::management_kit::{UNIX, exchange, managed, ok};
-use crate::node::api::recovery::save;
 use pico_core::host::{Address, ConnectionInfo, Port};
 use pico_core::internal::records::{Kind, Record};
 use pico_core::internal::server::ToControlPlane;

@@ -4,8 +4,8 @@
 //! A public port leads only to an agent that asks for it, unless the port itself is granted.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use crate::node::connections::inherit::PASSWORD;
+use crate::node::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use crate::node::kit::seed;
 use pico_support::effort;
 use serde_json::Value;

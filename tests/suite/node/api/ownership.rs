@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::credentials::{PLAIN, call_as, create, online, register, sign};
+use crate::node::api::ports::ported;
+use crate::node::connections::tcp::accept;
 use crate::node::kit::admin::response;
 use crate::node::kit::{Agent, Rig, data};
 use crate::node::management_kit::{UNIX, call, exchange, managed, ok, send};
-use crate::node::api::ports::ported;
-use crate::node::connections::tcp::accept;
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::node::PortRange;
 use pico_core::routing::PublicUrl;

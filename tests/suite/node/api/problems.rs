@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::history_kit::{agent, id};
 use crate::node::control_plane::isolation::joining;
+use crate::node::history_kit::{agent, id};
 use crate::node::kit::admin::{get, http, response, send};
 use crate::node::kit::{Agent, Cluster, Rig, data};
 use crate::node::management_kit::{self, call, managed, node};

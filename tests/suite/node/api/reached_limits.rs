@@ -3,10 +3,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::api::problems::{lines, problems};
 use crate::node::connections::http2::{frame, request};
 use crate::node::kit::admin::get;
 use crate::node::kit::{Agent, Cluster, Rig};
-use crate::node::api::problems::{lines, problems};
 use pico_core::Limits;
 use pico_core::host::{Host as _, Input, Notice, Port};
 use pico_core::http2::PREFACE;

@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::credentials::{PLAIN, call_as, create, online, register, sign};
+use crate::node::api::ownership::{PASSWORD, admits, node, warning};
 use crate::node::kit::Rig;
 use crate::node::management_kit::{UNIX, backup, call, exchange, ok, restore};
-use crate::node::api::ownership::{PASSWORD, admits, node, warning};
 use pico_core::internal::management::{decode_page, recovery_pages};
 use serde_json::{Value, json};
 use std::time::Duration;

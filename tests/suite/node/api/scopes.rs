@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::history_kit::id;
+use crate::node::api::reached_limits::notify;
 use crate::node::connections::http2::{frame, headers};
+use crate::node::history_kit::id;
 use crate::node::kit::admin::{self, http, response};
 use crate::node::kit::{Agent, At, Cluster, Rig, data};
 use crate::node::management_kit::{backup, managed, ok};
-use crate::node::api::reached_limits::notify;
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::history::{Cause, Input, Observation, UnattributedFailure};

@@ -2,12 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::connections::tcp::{accept, direct};
 use crate::node::kit::stream_events::POST;
 use crate::node::kit::{Agent, Cluster, Rig, add_cluster_key, data, seed};
-use crate::node::management_kit::{
-    UNIX, backup, call, exchange, managed, node, ok, restore, send,
-};
-use crate::node::connections::tcp::{accept, direct};
+use crate::node::management_kit::{UNIX, backup, call, exchange, managed, node, ok, restore, send};
 use pico_core::host::{Address, Port};
 use pico_core::internal::management::Totals;
 use pico_core::internal::records::Kind;

@@ -1,11 +1,11 @@
 //! A port that an agent has requested leads only to agents that declare it (`spec/ports.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::api::ports::ported;
 use crate::node::deployment::{Deployment, OFFICE, STRANGER, listener};
 use crate::node::kit::Rig;
 use crate::node::kit::admin::response;
 use crate::node::management_kit::{UNIX, exchange, ok, send};
-use crate::node::api::ports::ported;
 use serde_json::{Value, json};
 use std::time::Duration;
 

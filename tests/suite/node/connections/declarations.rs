@@ -1,8 +1,8 @@
 //! An endpoint is closed unless it is protected or declared public (`spec/protection.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::deployment::{ANN, BOB, Deployment, OFFICE, listener, status, with_storage};
 use crate::node::connections::inherit::{PASSWORD, TOKEN, node};
+use crate::node::deployment::{ANN, BOB, Deployment, OFFICE, listener, status, with_storage};
 use crate::node::kit::{Agent, Cluster, Rig, add_cluster_key, default_config, instance_id, seed};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::internal::records::Record;

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::domains::public_node;
+use crate::node::control_plane::snapshot::rules;
 use crate::node::kit::{Agent, At, Rig, instance_id};
 use crate::node::management_kit::{node, ok};
-use crate::node::control_plane::snapshot::rules;
 use pico_core::host::{Address, ConnectionInfo, Input, Port};
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;

@@ -1,7 +1,7 @@
 //! `protected-paths` limits a rule's own protection to a part of a site (`spec/access.md`).
 
-use crate::node::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use crate::node::connections::inherit::PASSWORD;
+use crate::node::deployment::{ANN, BOB, Deployment, OFFICE, STRANGER, listener, status};
 use pico_core::endpoints::EndpointPattern;
 use pico_core::internal::rules::RuleKeys;
 use serde_json::json;

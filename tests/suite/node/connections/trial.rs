@@ -1,9 +1,9 @@
 //! The grant of a trial server to the clients on its own machine (`spec/protection.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::connections::tcp::accept;
 use crate::node::deployment::file_rules;
 use crate::node::kit::{Agent, At, Cluster, Rig, data, public_rule, seed};
-use crate::node::connections::tcp::accept;
 use pico_core::UnixTime;
 use pico_core::endpoints::Rules;
 use pico_core::host::{Address, ConnectionInfo, Port};

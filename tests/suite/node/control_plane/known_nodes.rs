@@ -1,8 +1,8 @@
 //! Missing nodes in warnings and problems, and how to forget them (`spec/known-nodes.md`).
 
+use crate::node::api::problems::lines;
 use crate::node::control_plane::isolation::joining;
 use crate::node::kit::{Agent, Cluster, address, gossip_settings, seed};
-use crate::node::api::problems::lines;
 use pico_core::host::Fault;
 use pico_core::log_event::LogEvent;
 use pico_sim::defaults;

@@ -1,9 +1,9 @@
 //! Records and revocations between several nodes.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::control_plane::revocations::request;
 use crate::node::kit::{Cluster, add_cluster_key, default_config, seed};
 use crate::node::management_kit::{self, ok};
-use crate::node::control_plane::revocations::request;
 use pico_core::UnixTime;
 use pico_core::auth::{Grant, Revocation, Revoked, TokenName};
 use pico_core::gossip;

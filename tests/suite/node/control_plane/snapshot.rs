@@ -1,8 +1,8 @@
 //! How the control plane publishes its configuration, and what the ACME client makes of it.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::kit::Rig;
 use crate::node::control_plane::revocations::{response, send};
+use crate::node::kit::Rig;
 use pico_core::endpoints::Rules;
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, ChallengeType, Input, Manager};

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::connections::silent_tunnels::run_for;
+use crate::node::connections::tcp::{accept, direct};
 use crate::node::kit::stream_events::{GET, body, fields};
 use crate::node::kit::{Agent, At, Cluster, Rig, Uploader, data};
 use crate::node::management_kit::{managed, node, ok};
-use crate::node::connections::silent_tunnels::run_for;
-use crate::node::connections::tcp::{accept, direct};
 use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::host::Port;

@@ -1,8 +1,8 @@
 //! Routing around paused and unhealthy agents and failing services.
 
+use crate::node::api::problems::problems;
 use crate::node::kit::stream_events::GET;
 use crate::node::kit::{Agent, Cluster, Rig, publish_tcp};
-use crate::node::api::problems::problems;
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::{Fields, ResponseHead};

@@ -1,8 +1,8 @@
 //! A node keeps the data of stalled transfers within its memory budget.
 
+use crate::node::api::reached_limits::{listed, logged};
 use crate::node::connections::http2::{frame, request};
 use crate::node::kit::{Agent, At, Rig, data};
-use crate::node::api::reached_limits::{listed, logged};
 use pico_core::host::Port;
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;

@@ -3,8 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::node::kit::{Agent, At, Rig};
 use crate::node::api::reached_limits::logged;
+use crate::node::kit::{Agent, At, Rig};
 use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, ConnectionInfo, Port};

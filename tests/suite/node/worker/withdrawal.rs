@@ -1,11 +1,11 @@
 //! A change of access ends the calls that it refuses, and no others (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+use crate::node::api::ports::ported;
 use crate::node::connections::http2::{frame, request};
+use crate::node::connections::tcp::accept;
 use crate::node::kit::{Agent, At, Rig};
 use crate::node::management_kit::{exchange, managed, node, ok, send};
-use crate::node::api::ports::ported;
-use crate::node::connections::tcp::accept;
 use pico_core::auth::EndpointPattern;
 use pico_core::host::{ConnectionInfo, Input, Port};
 use pico_core::http2::PREFACE;
