@@ -39,7 +39,7 @@ while (response := call(b"", metadata=forged)).code() == grpc.StatusCode.UNAVAIL
     assert time.monotonic() < deadline, response.details()
     time.sleep(0.05)
 seen = json.loads(response.result())
-assert seen["x-forwarded-for"] == "127.0.0.1, 127.0.0.1", seen
+assert seen["x-forwarded-for"] == "127.0.0.1", seen
 assert seen["x-forwarded-proto"] == "https", seen
 assert not seen.get("x-forwarded-user"), seen
 

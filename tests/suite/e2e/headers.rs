@@ -18,7 +18,7 @@ fn forwarded_headers_are_accepted_only_from_trusted_proxies(on: Pair) {
                         X-Forwarded-User: anna\r\nX-Forwarded-Prefix: /shop\r\n";
     let service = Service::start("told");
     for (networks, way, scheme, host) in [
-        ("127.0.0.0/8,fd00::/8", "198.51.100.9, 127.0.0.1", "https", "shop.example"),
+        ("127.0.0.0/8,fd00::/8", "198.51.100.9", "https", "shop.example"),
         ("10.0.0.0/8,::/0", "127.0.0.1", "http", "localhost"),
         ("", "127.0.0.1", "http", "localhost"),
     ] {
@@ -87,7 +87,7 @@ fn trusted_proxies_are_set_by_file_and_overridden_by_flags(on: &'static Runtime)
         let _agent = Agent::start(on, &server, "named", &service.target());
         let mut client = server.client();
         client.head("GET", "/head", "named", "x-forwarded-for: 198.51.100.9\r\n");
-        client.response("GET").text().contains("\nx-forwarded-for: 198.51.100.9, 127.0.0.1\n")
+        client.response("GET").text().contains("\nx-forwarded-for: 198.51.100.9\n")
     };
     let here = file(on, "here.yaml", "[10.0.0.0/8, 127.0.0.1]");
     let elsewhere = file(on, "elsewhere.yaml", "[10.0.0.0/8]");

@@ -113,7 +113,7 @@ pub struct NodeConfig {
     /// clients, and so are not trusted.
     pub layer4_proxies: Vec<IpNet>,
     /// Whether `X-Forwarded-For` names only the client, and not the trusted proxies. The default is
-    /// `false`.
+    /// `true`.
     pub forwards_only_client: bool,
     /// Whether to forward the client certificate to services in the `Client-Cert` header. The
     /// default is `false`.
@@ -271,7 +271,7 @@ impl NodeConfig {
             ignore_endpoint_header: false,
             trusted_proxies: Vec::new(),
             layer4_proxies: Vec::new(),
-            forwards_only_client: false,
+            forwards_only_client: true,
             forward_client_cert: false,
             via: false,
             proxy_address: None,

@@ -9,7 +9,6 @@ use std::io::Write as _;
 use std::process::Command;
 
 pico_support::once!(
-    doctor_reports_that_visitors_appear_as_the_web_server,
     a_tilde_in_a_path_is_the_home_directory,
     cert_server_prints_the_line_for_an_existing_configuration,
     the_configuration_is_valid_and_secure_from_any_directory,
@@ -257,16 +256,6 @@ fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
             (code == 0).then_some(true)
         );
     }
-}
-
-fn doctor_reports_that_visitors_appear_as_the_web_server(on: &'static Runtime) {
-    let host = Machine::new(on, "forwarded-for");
-    host.run("init pico.test --web-server caddy --address 127.0.0.1").ok();
-    let file = fs::read_to_string(host.path("pico.yaml")).unwrap();
-    assert!(file.contains("forwarded-for: client"), "{file}");
-    fs::write(host.path("pico.yaml"), file.replace("forwarded-for: client", "")).unwrap();
-    let run = host.run(&format!("doctor --dns-server {}", pico_support::e2e::dead_address()));
-    assert!(run.code == Some(1) && run.out.contains("forwarded-for: client"), "{run:?}");
 }
 
 fn a_tilde_in_a_path_is_the_home_directory(on: &'static Runtime) {

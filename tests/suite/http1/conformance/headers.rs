@@ -219,7 +219,10 @@ fn x_forwarded_headers_are_kept_only_from_trusted_proxies() {
         ("::/0", "192.0.2.7", "http", "a.x"),
         ("192.0.2.8/32", "192.0.2.7", "http", "a.x"),
     ] {
-        let service = asked(said, |config| config.trusted_proxies = vec![network.parse().unwrap()]);
+        let service = asked(said, |config| {
+            config.trusted_proxies = vec![network.parse().unwrap()];
+            config.forwards_only_client = false;
+        });
         let others = if scheme == "https" { "X-Forwarded-Port: 443" } else { "" };
         let expected = [
             others.to_owned(),

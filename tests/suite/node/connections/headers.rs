@@ -126,13 +126,10 @@ fn client_cert_header_carries_the_presented_certificate_and_cannot_be_forged() {
 }
 
 #[test]
-fn forwarded_for_can_name_only_the_client_of_a_trusted_proxy() {
+fn forwarded_for_names_only_the_client_of_a_trusted_proxy() {
     let trusted_proxies =
         ["192.0.2.0/24", "10.0.0.0/8", "127.0.0.0/8"].map(|it| it.parse().unwrap());
-    let mut rig = Rig::with(1, |config| {
-        config.trusted_proxies = trusted_proxies.into();
-        config.forwards_only_client = true;
-    });
+    let mut rig = Rig::with(1, |config| config.trusted_proxies = trusted_proxies.into());
     let mut agent = Agent::online(&mut rig, 0, "a");
     for (chain, expected) in [
         ("198.51.100.9", "198.51.100.9"),

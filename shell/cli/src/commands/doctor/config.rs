@@ -1,7 +1,6 @@
 //! The check of a node's configuration.
 
 use super::context::Context;
-use super::web_server::WebServer;
 use super::{Outcome, Problem};
 use crate::commands::cert::shell_quote_path;
 
@@ -15,17 +14,6 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         let fix = format!("correct the file until pico config check {path} succeeds");
         Problem::new(why.0.replace('\n', "; "), fix)
     })?;
-    if WebServer::detect(&cx.target).is_some() && node.config_value("proxy.forwarded-for").is_none()
-    {
-        return Err(Problem::new(
-            "X-Forwarded-For ends with the web server's loopback address, so services that trust \
-             one proxy treat every client as local",
-            format!(
-                "add \"forwarded-for: client\" to the proxy section of {path}, and restart the \
-                 node. To keep the header as it is, set proxy.forwarded-for to append"
-            ),
-        ));
-    }
     cx.custom_domains.hosts =
         server.node.rules.exact_hosts().map(|(host, _)| host.into()).collect();
     cx.acme = server.acme;

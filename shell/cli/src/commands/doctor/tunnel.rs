@@ -90,7 +90,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
                 .target
                 .node()
                 .and_then(|node| node.config_value("proxy.forwarded-for"))
-                .is_some_and(|value| value.eq_ignore_ascii_case("client"));
+                .is_none_or(|value| value.eq_ignore_ascii_case("client"));
             web_server::check_forwarded_headers(
                 &String::from_utf8_lossy(&body),
                 &origin,

@@ -151,7 +151,7 @@ acme:
         let peer = if is_v6 { "::1" } else { "127.0.0.1" };
         format!(
             "# {name} terminates TLS, and forwards clients and agents with their addresses.\n\
-             proxy:\n{keys}  trusted-proxies: [\"{peer}\"]\n  forwarded-for: client\n"
+             proxy:\n{keys}  trusted-proxies: [\"{peer}\"]\n"
         )
     }
 

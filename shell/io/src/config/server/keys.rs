@@ -219,7 +219,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
     key("proxy.trusted-proxies-file", "FILE", "")
         .help("File with further trusted HTTP proxies, such as the ranges of a CDN. It is reloaded")
         .set(|s, text| tls::set_file(&mut s.trusted_proxies_path, text)),
-    key("proxy.forwarded-for", "append|client", "append")
+    key("proxy.forwarded-for", "append|client", "client")
         .help(
             "X-Forwarded-For for services behind trusted proxies: append adds the proxy's address \
                to the header, and client sends only the client's address",
