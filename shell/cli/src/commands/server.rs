@@ -20,7 +20,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     super::daemon::inherit_sockets()?;
     report::start()?;
     report::write();
-    let sources = server_sources(matches)?;
+    // Looking for `pico.yaml` already reads that file.
+    let sources = wait_for_writers(|| server_sources(matches))?;
     let is_named = matches.get_one::<String>("config").is_some_and(|path| !path.is_empty());
     let found = sources.path().filter(|_| !is_named).map(str::to_owned);
     // A pipe cannot change.

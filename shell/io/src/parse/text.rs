@@ -1,7 +1,7 @@
 //! Reads text files in the encodings that editors commonly produce.
 
 use crate::sys::draft;
-use crate::sys::file_watch::read_complete;
+use crate::sys::file_watch::{read_complete, read_when_complete};
 use crate::sys::reload::{FILE_MAX, is_pipe_or_device, read_all};
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
@@ -28,10 +28,11 @@ pub(crate) fn read_rules(file: &Path) -> Result<String, String> {
 }
 
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
-/// be read only once.
+/// be read only once. A starting process first [waits](read_when_complete) for the file's writer.
 pub fn read_cached(file: &Path) -> Result<String, String> {
     let mut files = lock(&READ_CACHE);
-    files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
+    let load = || read_when_complete(file, || read(file, FILE_MAX));
+    files.entry(file.to_owned()).or_insert_with(load).clone()
 }
 
 /// Replaces the result that [`read_cached`] returns for `file`.

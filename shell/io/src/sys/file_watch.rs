@@ -143,8 +143,8 @@ impl FileWatch {
     }
 }
 
-/// Calls `load`, which starts a node or an agent, and lets it wait for the lists and rules that are
-/// being written. A starting process has no previous contents to keep in effect.
+/// Calls `load`, which starts a node or an agent, and lets it wait for the configuration, lists and
+/// rules that are being written. A starting process has no previous contents to keep in effect.
 pub fn wait_for_writers<T>(load: impl FnOnce() -> T) -> T {
     with_policy(Policy::WaitUntil(system_now() + STARTUP_WAIT_MAX), load).0
 }
@@ -157,11 +157,19 @@ pub(crate) fn assume_complete<T>(poll: impl FnOnce() -> T) -> T {
 /// Reads a file whose beginning could admit more clients than the whole file. Unlike a poll, this
 /// also covers the first load of the file.
 pub(crate) fn read_complete(file: &Path) -> Result<Vec<u8>, String> {
+    read_when_complete(file, || read(file))
+}
+
+/// Like [`read_complete`], with another function that reads `file`.
+pub(crate) fn read_when_complete<T>(
+    file: &Path,
+    read: impl Fn() -> Result<T, String>,
+) -> Result<T, String> {
     loop {
-        let bytes = read(file);
+        let contents = read();
         let deadline = match POLICY.get() {
-            Policy::Ignore | Policy::AssumeComplete => return bytes,
-            _ if !is_recently_written(file) => return bytes,
+            Policy::Ignore | Policy::AssumeComplete => return contents,
+            _ if !is_recently_written(file) => return contents,
             Policy::WaitUntil(deadline) => deadline,
             Policy::TimedOut => system_now(),
         };
@@ -353,6 +361,19 @@ mod tests {
         assert_eq!(rig.poll(), None);
         let truncate = || fs::write(&rig.file, "").unwrap();
         assert_eq!(rig.watch.poll_at(rig.now + SETTLE_TIME, truncate), None);
+    }
+
+    #[test]
+    fn starting_process_reads_its_configuration_only_once_it_is_complete() {
+        let rig = Rig::new("starting");
+        fs::write(&rig.file, "half").unwrap();
+        let load = || crate::parse::text::read_cached(&rig.file);
+        let (result, _) = with_policy(Policy::WaitUntil(system_now()), load);
+        assert!(result.is_err(), "{result:?}");
+
+        crate::parse::text::forget_cached(&rig.file);
+        write_backdated(&rig.file, "whole");
+        assert_eq!(wait_for_writers(load), Ok("whole".into()));
     }
 
     #[test]

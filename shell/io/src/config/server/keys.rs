@@ -447,7 +447,7 @@ const CLUSTER: &[Key<Server>] = &[
     key("cluster.join-timeout", "DURATION", "10s")
         .help(
             "Maximum time to spend joining the cluster. After that, the node becomes ready \
-               with the routes that it has received so far",
+               with the routes that it has received so far, unless it may lack the cluster's rules",
         )
         .set(|s, text| parse_positive_duration(text).map(|found| s.join_timeout = found)),
     key("cluster.abort-if-join-fails", "true|false", "false")
