@@ -14,7 +14,7 @@ use crate::cluster::records::{Input, Kind, Page, Push, Record, WriteLockRequest}
 use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::{Edit, Operation, Request};
 use crate::node::api::audience::{Comparison, EffectiveAccess};
-use crate::node::api::management::{Context, Error, access_review, ports};
+use crate::node::api::management::{Context, Error, access_review, descendants, ports};
 use crate::routing::TenantFilter;
 
 impl ControlPlane {
@@ -44,7 +44,11 @@ impl ControlPlane {
                 }
                 write_lock::Action::RunChanges { changes, ungranted } => {
                     for change in &changes {
-                        self.run_management_request(change, ungranted.is_empty());
+                        if let Operation::EditRevocations(edit) = &change.operation {
+                            self.apply_revocation_edit(change, edit.clone());
+                        } else {
+                            self.run_management_request(change, ungranted.is_empty());
+                        }
                     }
                     self.push_changes(Some(&ungranted));
                 }
@@ -150,6 +154,20 @@ impl ControlPlane {
 
     /// Makes an operator's change to the revocations, and responds once it is in effect.
     pub(super) fn edit_revocations(&mut self, request: &Request, edit: Edit) {
+        // Without the write lock, the revocation would miss a credential that the revoked one is
+        // creating on another node.
+        if let Edit::Add { revocation, .. } = &edit
+            && descendants::revoked_key(revocation, &self.records).is_some()
+        {
+            let change = Request { operation: Operation::EditRevocations(edit), ..request.clone() };
+            return self.write_lock.enqueue(self.io.now(), Arc::new(change));
+        }
+        self.apply_revocation_edit(request, edit);
+        self.push_changes(None);
+    }
+
+    /// Changes the revocations on this node. The caller must then call [`Self::push_changes`].
+    fn apply_revocation_edit(&mut self, request: &Request, edit: Edit) {
         if edit.is_lasting() && !self.records.has_storage() && !self.config.is_disposable {
             return self.io.respond(request.id, Error::no_storage().into());
         }
@@ -170,7 +188,6 @@ impl ControlPlane {
                 let written =
                     applied.backdate_and_collect_records(&mut self.records, &self.management);
                 self.await_confirmation(request, Outcome::Revocation(applied), written);
-                self.push_changes(None);
             }
             // A missing node may still have the revocation, or may have received it meanwhile.
             Err(response) if is_removal => {

@@ -375,6 +375,38 @@ fn revoking_a_credential_revokes_its_descendants_even_if_their_creators_are_dele
 }
 
 #[test]
+fn queued_request_of_a_revoked_credential_creates_no_other() {
+    let rig = &mut node(0, &ALL);
+    let (token, path) = create(rig, r#"{"scope": "manage"}"#);
+    rig.deaf.insert(rig.workers.len());
+    create_as(rig, &token, "{}");
+    rig.deaf.clear();
+    let queued = std::mem::take(&mut rig.unheard);
+    ok(rig, &format!("POST /revocations?token={}", path.rsplit('/').next().unwrap()), "");
+    for message in queued {
+        rig.write_to(Address::Node, message);
+    }
+    let list = ok(rig, "GET /tenants/acme/credentials", "");
+    assert_eq!(list["credentials"].as_array().unwrap().len(), 1, "{list}");
+}
+
+#[test]
+fn revocation_covers_a_credential_that_another_node_is_creating() {
+    let mut site = Deployment::new(2);
+    site.ok("PUT /tenants/acme", "{}");
+    let stolen = site.ok("POST /tenants/acme/credentials", r#"{"scope": "manage"}"#);
+    let revocation = format!("POST /revocations?token={}", stolen["id"].as_str().unwrap());
+    // The revocation cannot overtake the creation.
+    site.cluster.mute.insert(0);
+    let thief = create_as(&mut site.cluster.nodes[0], stolen["token"].as_str().unwrap(), "{}");
+    send(&mut site.cluster.nodes[1], &revocation, "", "");
+    site.pass(SECOND * 5);
+    let (_, child) = response(&mut site.cluster.nodes[0], thief);
+    let line = format!("GET /tenants/acme/credentials/{}", child["id"].as_str().unwrap());
+    assert_eq!(site.cluster.request(1, &line).1["revoked"], true);
+}
+
+#[test]
 fn service_does_not_receive_the_credential_of_a_client() {
     let rig = &mut node(0, &ALL);
     let (token, _) = create(rig, "");

@@ -31,17 +31,24 @@ pub(super) fn of_revoked(
     registry: &Registry,
     records: &records::Machine,
 ) -> Vec<String> {
+    revoked_key(revocation, records).map_or_else(Vec::new, |key| of(registry, records, key))
+}
+
+/// Returns the key of the credential that `revocation` names, if it names one.
+pub(in crate::node) fn revoked_key<'a>(
+    revocation: &Revocation,
+    records: &'a records::Machine,
+) -> Option<&'a str> {
     let id = revocation.name.without_issuer().text();
     let names = [TokenName::new(&id), TokenName::new(&id).with_issuer(&TokenName::no_issuer())];
     let is_credential_name =
         names.contains(&revocation.name) || revocation.name == grants::revocation_name(&id);
     if revocation.of != Revoked::Token || !is_credential_name {
-        return Vec::new();
+        return None;
     }
     // The records include the credentials that were deleted, possibly by the thief.
     let mut keys = records.iter(Kind::CREDENTIAL).map(Record::key_text);
-    let key = keys.find(|key| key.split_once('/').is_some_and(|(_, own)| own == id));
-    key.map_or_else(Vec::new, |key| of(registry, records, key))
+    keys.find(|key| key.split_once('/').is_some_and(|(_, own)| own == id))
 }
 
 /// Returns the IDs of the descendants of the credential with this key, which may be deleted.

@@ -9,7 +9,7 @@ use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::{AuditEntry, CommonFields, Warnings};
 use crate::cluster::management::{
-    Entry, Index, Object, Registry, Tenant, grants, owner_epoch, owning_tenant,
+    Entry, Index, Object, Registry, Tenant, credential_prefix, grants, owner_epoch, owning_tenant,
 };
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
@@ -106,18 +106,25 @@ impl<'a> Transaction<'a> {
         self.command.head.fields.get("if-match").is_some()
     }
 
-    /// Fails if the caller's credential was deleted, or its tenant was suspended, while the request
-    /// was queued or deferred.
+    /// Fails if the caller's credential was deleted or revoked, or its tenant was suspended, while
+    /// the request was queued or deferred.
     pub(super) fn require_active_caller(&self) -> Result<(), Error> {
         let Some(holder) = self.request.caller.principal() else { return Ok(()) };
-        grants::restrict_principal(
-            self.registry(),
-            Port::Admin,
-            Arc::clone(holder),
-            self.request.received_at,
-        )
-        .map(drop)
-        .map_err(|reason| Error::from_reason(reason, "the credential is no longer valid"))
+        let now = self.request.received_at;
+        let grant = &holder.grant;
+        // The admin token of an invite has the subject and the ID of the invite's credential.
+        let id = grant.id.as_ref().map_or("", |id| id.split_issuer().0);
+        let credential = self.registry().credentials.get(&(credential_prefix(&grant.name) + id));
+        let is_revoked = credential.is_some_and(|credential| {
+            grants::is_revoked(self.node.revocations, &grant.name, id, credential.issued, now)
+        });
+        let current =
+            grants::restrict_principal(self.registry(), Port::Admin, Arc::clone(holder), now);
+        if is_revoked || current.is_err() {
+            let why = "the credential is no longer valid";
+            return Err(Error::from_reason(Reason::Unauthenticated, why));
+        }
+        Ok(())
     }
 
     /// Fails if the caller is a tenant who does not own `endpoint`. Without plain names, the error
