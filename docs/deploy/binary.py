@@ -159,7 +159,7 @@ def run_under_load(pico, scratch):
         ask(plain[0], "plain", "--http2", "--connections=4", "--streams=16")
         ask(plain[0], "plain", "--connections=4", path="large")
         ask(plain[0], "plain", "--connections=4", "--body=1MiB")
-        # Exercise a link, and then a shortcut, which only the "plain" agent opens.
+        # Exercise the links in both directions.
         ask(plain[0], "safe", "--connections=8")
         ask(safe[0], "plain", f"--{trust}", "--connections=8", scheme="https", seconds=3)
         ask(safe[0], "safe", f"--{trust}", "--connections=200", scheme="https")

@@ -11,9 +11,7 @@ By default, these cases alternate in slices of 50 ms, so that background load af
 Compare their ratios, not the absolute figures. Each ratio is the median over the rounds.
 
   local    the entry node holds the tunnel
-  remote   another node holds the tunnel and is the only node that the agent can reach, so a
-           shortcut is soon spliced through it
-  linked   like remote, with shortcuts disabled, so that each request crosses a link
+  remote   another node holds the tunnel, so that each request crosses a link
   relayed  like local, with the tunnel passing through `haproxy` in TCP mode, if it is installed
   other    like local, with the binary OTHER, to measure the effect of a change
   other2   like remote, with the binary OTHER
@@ -258,18 +256,16 @@ def relayed():
 
 def cases():
     holder = Node(0)
-    other = Node(1, holder)
+    no_shortcuts = ["--cluster.shortcut-requests", "off"]
+    other = Node(1, holder, no_shortcuts)
     agent = holder.agent("web")
     made = {"local": (holder, [holder.pid, agent])}
     made["remote"] = (other, [holder.pid, other.pid, agent])
-    holder = Node(3)
-    other = Node(4, holder, ["--cluster.shortcut-requests", "off"])
-    made["linked"] = (other, [holder.pid, other.pid, holder.agent("web")])
     if shutil.which("haproxy"):
         made["relayed"] = relayed()
     if ARGS.against:
         node = Node(5, pico=ARGS.against)
-        first, pids = Node(6, node, pico=ARGS.against), [node.pid, node.agent("web")]
+        first, pids = Node(6, node, no_shortcuts, pico=ARGS.against), [node.pid, node.agent("web")]
         made["other"], made["other2"] = (node, pids), (first, [first.pid, *pids])
     elif ARGS.endpoints:
         room = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 200, PORTS)

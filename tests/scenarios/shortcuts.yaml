@@ -1,6 +1,5 @@
 # Agents open shortcuts to the nodes that clients use. The last node accepts no agents, so its
-# shortcuts are spliced through another node. The nodes restart gracefully, and no request may be
-# lost.
+# calls stay on links. The nodes restart gracefully, and no request may be lost.
 seed: 1
 shape:
   nodes: 4

@@ -106,7 +106,7 @@ scenarios! {
     "wrong-date": "the agents' clocks are years ahead, so every certificate appears expired",
     "revoked-agents": "nodes require tokens, and an operator revokes those of one of two agents",
     "stored-revocations": "revocations are stored while disks fail and all nodes lose power",
-    "shortcuts": "agents use direct and spliced shortcuts during a rolling restart of the nodes",
+    "shortcuts": "agents use shortcuts during a rolling restart of the nodes",
     "greedy-endpoints": "two endpoints hold all the calls they can, on the same links as a third",
     "paused-downloads": "paused downloads would need several times the memory limit of a node",
     "outage": "TCP connections survive while all agents lose their network for 90 s",

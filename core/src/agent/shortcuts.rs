@@ -13,7 +13,7 @@ use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::log_event::{self, DisconnectReason, LogEvent, ShortcutKind};
+use crate::interface::log_event::{self, DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
@@ -77,8 +77,8 @@ impl Shortcuts {
         conn: ConnId,
         event: &UplinkEvent,
     ) -> bool {
-        if let UplinkEvent::Rpc(rpc::Action::Shortcut(first, wanted)) = event {
-            self.on_offer(io, tunnels, conn, *first, *wanted);
+        if let UplinkEvent::Rpc(rpc::Action::Shortcut(entry_node)) = event {
+            self.on_offer(io, tunnels, conn, *entry_node);
             return true;
         }
         let Some(one) = self.find(conn) else { return false };
@@ -142,34 +142,27 @@ impl Shortcuts {
         }
     }
 
-    /// Handles a node's request to open or close a shortcut to the entry node `entry_node`. If
-    /// `wanted` is set, opens the shortcut. Otherwise drains the existing one, but only if the
-    /// owning node relays its bytes (a splice).
+    /// Handles the offer of a shortcut to `entry_node`, which has arrived on `tunnel`.
     fn on_offer(
         &mut self,
         io: &mut Io,
         tunnels: &mut Tunnels,
         tunnel: ConnId,
         entry_node: InstanceId,
-        wanted: bool,
     ) {
-        let instance = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.node_instance);
-        let Some(owning_node) = instance(tunnel) else { return };
-        let may_add = wanted && tunnels.allows_multiple_tunnels() && self.all.len() < SHORTCUTS_MAX;
+        let owning_node = tunnels.uplinks.get(tunnel).and_then(|uplink| uplink.node_instance);
+        let Some(owning_node) = owning_node else { return };
+        let may_add = tunnels.allows_multiple_tunnels() && self.all.len() < SHORTCUTS_MAX;
         let known = self.all.iter_mut().find(|one| {
             (one.offering_tunnel, one.header.entry_node) == (tunnel, entry_node)
                 && !matches!(one.stage, Stage::Draining(_))
         });
-        if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
+        if let Some(Shortcut { stage: Stage::Open { until, .. }, .. }) = known {
             // Extend the shortcut's lifetime even if it is idle. It may start receiving calls once
             // the owning node's other tunnels have shortcuts too.
             *until = io.now() + MIN_LIFETIME;
-            let conn = *conn;
-            if !wanted && instance(conn) == Some(owning_node) {
-                self.drain(io, tunnels, conn, Reason::Closed);
-            }
         } else if may_add && known.is_none() {
-            let header = ShortcutHeader { entry_node, owning_node, allows_splice: false };
+            let header = ShortcutHeader { entry_node, owning_node };
             let stage = Stage::Resolving;
             self.all.push(Shortcut {
                 offering_tunnel: tunnel,
@@ -259,16 +252,14 @@ impl Shortcut {
     }
 
     /// Dials the server's next address. The agent cannot choose which node it reaches, so it makes
-    /// several attempts. After that, it also lets the owning node relay the connection to the entry
-    /// node (a splice).
+    /// up to two attempts for each node.
     fn dial(&mut self, io: &mut Io, tunnels: &mut Tunnels) -> Option<ConnId> {
         let (registration, nodes) = tunnels.current_registration(self.offering_tunnel)?;
-        let direct = 2 * nodes.clamp(2, TUNNELS_MAX);
-        if self.dial_attempts >= 2 * direct || tunnels.is_dialing_suspended(io) {
+        let attempts_max = 2 * nodes.clamp(2, TUNNELS_MAX);
+        if self.dial_attempts >= attempts_max || tunnels.is_dialing_suspended(io) {
             return None;
         }
         let to = io.dns_cache.nth_address(tunnels.server_name_id(), self.dial_attempts, 0)?;
-        self.header.allows_splice = self.dial_attempts >= direct;
         self.dial_attempts += 1;
         Some(tunnels.uplinks.dial(io, registration, to))
     }
@@ -278,15 +269,10 @@ impl Shortcut {
         if let (Stage::Open { .. }, None) = (self.stage, &self.reported_open)
             && let Some(at) = tunnels.uplinks.registration(conn)
         {
-            let direct = tunnels
-                .uplinks
-                .get(conn)
-                .is_some_and(|one| one.node_instance == Some(self.header.entry_node));
-            let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
             let endpoint = tunnels.endpoint(at);
             let node = tunnels.uplinks.node_name(conn);
             let shortcut =
-                self.reported_open.insert(log_event::Shortcut { endpoint, node, kind }).clone();
+                self.reported_open.insert(log_event::Shortcut { endpoint, node }).clone();
             io.log(LogEvent::ShortcutOpened { shortcut, is_agent: true });
         }
     }

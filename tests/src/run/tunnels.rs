@@ -26,7 +26,7 @@ pub struct Tunnels {
 pub struct Tunnel {
     /// The endpoint ID.
     pub endpoint: String,
-    /// The host of the agent or, for a spliced shortcut, of the splicing node.
+    /// The host of the agent.
     pub agent: Member,
     /// The agent's socket.
     pub agent_socket: SocketId,

@@ -9,7 +9,6 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::State;
 use pico_core::id::InstanceId;
-use pico_core::log_event::ShortcutKind;
 use pico_core::log_event::{Departure, LogEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,12 +67,9 @@ fn saw_revival(peer: &Peer) -> bool {
 
 fn log_events(run: &Run, instances: &[&Instance], reached: &mut Reached) {
     let mut dead: BTreeMap<(MachineId, &str), Instant> = BTreeMap::new();
-    let is_splice = |event: &LogEvent| matches!(event, LogEvent::ShortcutOpened { shortcut, .. } if shortcut.kind == ShortcutKind::Spliced);
-    add(
-        reached,
-        Point::Splice,
-        run.world.log_events().iter().any(|(_, _, event)| is_splice(event)),
-    );
+    let is_shortcut = |event: &LogEvent| matches!(event, LogEvent::ShortcutOpened { .. });
+    let has_shortcut = run.world.log_events().iter().any(|(_, _, event)| is_shortcut(event));
+    add(reached, Point::Shortcut, has_shortcut);
     for (at, machine, log_event) in run.world.log_events() {
         if let LogEvent::NodeGone { node, why: Departure::Dead } = log_event {
             dead.insert((*machine, node), *at);

@@ -155,8 +155,7 @@ points! {
         "a cluster-wide query listed a node that did not respond in time";
     QueriedAtRest: "cluster-query-at-rest",
         "the response to a query was compared with the state of an idle cluster";
-    Splice: "spliced-shortcut",
-        "a shortcut was spliced through another node";
+    Shortcut: "shortcut", "an agent opened a shortcut to an entry node";
     ToldAcross: "operator-told-of-another-node",
         "an operator queried one node about another node and got a response";
     ToldNothing: "operator-told-that-a-node-is-silent",

@@ -286,8 +286,7 @@ impl Node {
         let asked = head.expect("a request");
         let mut head = ws::handshake::respond(&asked).expect("a handshake");
         if let Some(shortcut) = asked.fields.get("x-pico-shortcut")
-            && (shortcut.starts_with(format!("{instance:016x}").as_bytes())
-                || shortcut.ends_with(format!("{instance:016x} splice").as_bytes()))
+            && shortcut.starts_with(format!("{instance:016x}").as_bytes())
         {
             head.fields.push(b"x-pico-shortcut", shortcut);
         }

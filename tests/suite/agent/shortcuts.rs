@@ -5,7 +5,6 @@ use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tun
 use pico_core::agent::{ListenerId, Message, Options};
 use pico_core::id::InstanceId;
 use pico_core::log_event::LogEvent;
-use pico_core::log_event::ShortcutKind;
 use pico_core::rpc::{Input, Reset, StreamEvent};
 use pico_core::{Reason, host};
 use std::time::Duration;
@@ -18,7 +17,7 @@ fn offered(settings: Options) -> (Rig, Node) {
     let mut holder = rig.reach(2);
     holder.pump(&mut rig);
     rig.take_log_events();
-    holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+    holder.rpc(&mut rig, Input::Shortcut(FIRST));
     (rig, holder)
 }
 
@@ -36,20 +35,20 @@ const fn is_about_shortcut(event: &LogEvent) -> bool {
 }
 
 #[test]
-fn shortcut_is_tried_directly_then_spliced_then_paused_for_a_minute() {
+fn shortcut_is_tried_four_times_and_then_paused_for_a_minute() {
     let (mut rig, mut holder) = offered(settings(&["a"]));
-    for asks in ["", " splice"].into_iter().flat_map(|asks| [asks; 4]) {
+    for _ in 0..4 {
         let conn = rig.dialed(SERVER);
         rig.connect(conn);
-        let field = format!("x-pico-shortcut: 0000000000000001 0000000000000002{asks}\r\n");
-        assert!(String::from_utf8_lossy(&rig.out[&conn]).contains(&field));
+        let field = "x-pico-shortcut: 0000000000000001 0000000000000002\r\n";
+        assert!(String::from_utf8_lossy(&rig.out[&conn]).contains(field));
         let mut other = Node::accept(&mut rig, conn, 3);
         other.pump(&mut rig);
         assert!(rig.closed.contains(&conn) && !other.tunnel.may_open());
     }
     for (secs, dials) in [(59, 0), (1, 1)] {
         rig.pass([&mut holder], secs);
-        holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+        holder.rpc(&mut rig, Input::Shortcut(FIRST));
         assert_eq!(rig.dials.len(), dials);
     }
 }
@@ -62,7 +61,7 @@ fn a_shortcut_does_not_wait_for_a_refresh_of_the_servers_name() {
     crate::agent::dns::resolve(&mut rig, SERVER, &[1]);
     let mut holder = rig.reach(2);
     rig.pass([&mut holder], 60);
-    holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+    holder.rpc(&mut rig, Input::Shortcut(FIRST));
     assert_eq!(rig.dials[0].1, ([10, 0, 0, 1], SERVER).into());
 }
 
@@ -70,7 +69,7 @@ fn a_shortcut_does_not_wait_for_a_refresh_of_the_servers_name() {
 fn refused_or_lost_shortcut_does_not_affect_the_regular_tunnel() {
     let (mut rig, mut holder, first) = opened();
     rig.lose(first.conn);
-    holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
+    holder.rpc(&mut rig, Input::Shortcut(InstanceId(3)));
     rig.answer("HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}");
     rig.pass([&mut holder], 90);
     assert_eq!(rig.take_events(is_about_shortcut).len(), 2);
@@ -124,7 +123,7 @@ fn shortcut_stays_open_while_it_is_offered_or_has_a_call_in_flight() {
     let (mut rig, mut holder, mut first) = opened();
     for _ in 0..3 {
         rig.pass([&mut holder, &mut first], 50);
-        holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
+        holder.rpc(&mut rig, Input::Shortcut(FIRST));
     }
     first.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
@@ -134,25 +133,12 @@ fn shortcut_stays_open_while_it_is_offered_or_has_a_call_in_flight() {
 }
 
 #[test]
-fn withdrawn_offer_closes_a_spliced_shortcut_but_not_a_direct_one() {
-    for (node, spliced) in [(FIRST.0, false), (2, true)] {
-        let (mut rig, mut holder) = offered(settings(&["a"]));
-        (0..4).for_each(|_| rig.reach(2).pump(&mut rig));
-        let mut first = rig.reach(node);
-        first.pump(&mut rig);
-        holder.rpc(&mut rig, Input::Shortcut(FIRST, false));
-        first.pump(&mut rig);
-        assert_eq!(first.peer_drains, spliced);
-    }
-}
-
-#[test]
 fn shutdown_waits_for_a_shortcut_only_until_the_grace_period_ends() {
     let (mut rig, mut holder, mut first) = opened();
     first.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
     rig.connect(local);
-    holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
+    holder.rpc(&mut rig, Input::Shortcut(InstanceId(3)));
     rig.drain();
     assert!(rig.dials.is_empty());
     rig.pass([&mut holder, &mut first], settings(&["a"]).grace_period.as_secs());
@@ -163,9 +149,9 @@ fn shutdown_waits_for_a_shortcut_only_until_the_grace_period_ends() {
 #[test]
 fn shortcuts_open_one_at_a_time_with_one_per_node_and_32_at_most() {
     let (mut rig, mut holder, mut first) = opened();
-    first.rpc(&mut rig, Input::Shortcut(InstanceId(99), true));
+    first.rpc(&mut rig, Input::Shortcut(InstanceId(99)));
     for instance in [1, 3].into_iter().chain(3..50) {
-        holder.rpc(&mut rig, Input::Shortcut(InstanceId(instance), true));
+        holder.rpc(&mut rig, Input::Shortcut(InstanceId(instance)));
     }
     for instance in 3..34 {
         assert_eq!(rig.dials.len(), 1);
@@ -182,26 +168,21 @@ fn agent_limited_to_one_tunnel_opens_no_shortcut() {
 
 #[test]
 fn shortcut_opening_and_closing_are_each_reported_once() {
-    for (node, kind) in [(FIRST.0, ShortcutKind::Direct), (2, ShortcutKind::Spliced)] {
-        let (mut rig, mut holder) = offered(settings(&["a"]));
-        (0..4).for_each(|_| rig.reach(2).pump(&mut rig));
-        assert_eq!(rig.take_events(is_about_shortcut), []);
-        let mut first = rig.reach(node);
-        rig.pass([&mut holder, &mut first], 70);
-        let events = rig.take_events(is_about_shortcut);
-        let [
-            LogEvent::ShortcutOpened { shortcut: opened, .. },
-            LogEvent::ShortcutClosed { shortcut, reason, .. },
-        ] = &events[..]
-        else {
-            panic!("{events:?}");
-        };
-        assert_eq!(
-            (opened.endpoint.as_str(), opened.node.as_str(), opened.kind),
-            ("a", "node", kind)
-        );
-        assert_eq!((shortcut, *reason), (opened, Reason::IdleTimeout));
-    }
+    let (mut rig, mut holder) = offered(settings(&["a"]));
+    (0..3).for_each(|_| rig.reach(2).pump(&mut rig));
+    assert_eq!(rig.take_events(is_about_shortcut), []);
+    let mut first = rig.reach(FIRST.0);
+    rig.pass([&mut holder, &mut first], 70);
+    let events = rig.take_events(is_about_shortcut);
+    let [
+        LogEvent::ShortcutOpened { shortcut: opened, .. },
+        LogEvent::ShortcutClosed { shortcut, reason, .. },
+    ] = &events[..]
+    else {
+        panic!("{events:?}");
+    };
+    assert_eq!((opened.endpoint.as_str(), opened.node.as_str()), ("a", "node"));
+    assert_eq!((shortcut, *reason), (opened, Reason::IdleTimeout));
 }
 
 #[test]

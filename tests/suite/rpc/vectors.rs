@@ -166,7 +166,7 @@ impl Run {
             "drain" => Input::Drain,
             "nodes" => Input::Nodes(word().parse().unwrap()),
             "token" => Input::Token(Token::new(word().as_bytes())),
-            "shortcut" => Input::Shortcut(InstanceId(word().parse().unwrap()), word() == "true"),
+            "shortcut" => Input::Shortcut(InstanceId(word().parse().unwrap())),
             "paused" => Input::Paused(word() == "true"),
             "urls" => Input::Urls(rest.split_ascii_whitespace().map(str::to_owned).collect()),
             "lost" => Input::Lost(reason(word())),
@@ -238,7 +238,7 @@ fn show(action: &Action<u64>) -> String {
         Action::Nodes(count) => format!("nodes {count}"),
         Action::Urls(urls) => format!("urls {}", urls.join(" ")),
         Action::Token(token) => format!("token {}", token.as_bytes().escape_ascii()),
-        Action::Shortcut(InstanceId(first), wanted) => format!("shortcut {first} {wanted}"),
+        Action::Shortcut(InstanceId(entry_node)) => format!("shortcut {entry_node}"),
         Action::Paused(paused) => format!("paused {paused}"),
         Action::Closed(reason) => format!("closed {}", reason.codes().code),
     }

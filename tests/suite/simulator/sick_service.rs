@@ -51,10 +51,10 @@ fn requests_avoid_a_service_that_fails_or_whose_machine_is_off() {
 
 #[test]
 fn a_sick_service_is_avoided_behind_another_node_and_behind_shortcuts() {
-    for (tunnels, nodes, shortcut_requests) in [(1, 2, 1_000), (2, 3, 3)] {
+    for (tunnels, nodes, client_only, shortcut_requests) in [(1, 2, 1, 1_000), (2, 4, 0, 3)] {
         let mut case = scenario("sick-service");
         let shape = &mut case.shape;
-        (shape.tunnels, shape.nodes, shape.client_only_nodes) = (tunnels, nodes, 1);
+        (shape.tunnels, shape.nodes, shape.client_only_nodes) = (tunnels, nodes, client_only);
         (shape.shortcut_requests, shape.workers) = (shortcut_requests, 1);
         case.faults = vec![Fault::Sick {
             who: "service-0".into(),

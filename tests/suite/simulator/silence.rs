@@ -52,7 +52,8 @@ fn requests_avoid_a_frozen_agent_within_two_seconds() {
     distant.link.latency = Span::millis(50);
     assert_avoided_in_time("round trip of 100 ms", distant);
     let mut shortcuts = silent_agent();
-    (shortcuts.shape.shortcut_requests, shortcuts.shape.client_only_nodes) = (3, 1);
+    shortcuts.shape.shortcut_requests = 3;
+    shortcuts.shape.nodes = 4;
     assert_avoided_in_time("shortcuts", shortcuts);
 }
 
@@ -100,7 +101,7 @@ fn silent_routes() -> Vec<(&'static str, Case)> {
             "shortcuts",
             with(|case| {
                 case.shape.shortcut_requests = 3;
-                case.shape.client_only_nodes = 1;
+                case.shape.nodes = 4;
             }),
         ),
         ("tunnels", with(|case| case.faults = vec![cut("agent-0", "nodes", false)])),

@@ -145,28 +145,6 @@ pub struct Shortcut {
     /// The name of the other node involved: a node reports the owning node, and an agent reports
     /// the entry node. If the name is unknown, this is the node's instance ID in hexadecimal.
     pub node: String,
-    /// Whether the shortcut is direct or spliced.
-    pub kind: ShortcutKind,
-}
-
-/// How a shortcut (an agent's extra tunnel to an entry node) reaches this node: directly, or
-/// relayed by another node. See `spec/shortcuts.md`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ShortcutKind {
-    /// The agent is connected directly to this node.
-    Direct,
-    /// Another node relays the agent's connection to this node without parsing it.
-    Spliced,
-}
-
-impl ShortcutKind {
-    /// Returns the name used in the status API.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Direct => "direct",
-            Self::Spliced => "spliced",
-        }
-    }
 }
 
 /// Why a node is no longer a member of the cluster.

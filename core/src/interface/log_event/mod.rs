@@ -10,7 +10,7 @@ pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;
 pub use details::{
     ConnectionChange, Departure, DisconnectReason, HandshakeError, HealthFailure, JoinError,
-    ListenerAccess, Mismatch, Refuser, Request, ServiceRole, Shortcut, ShortcutKind, StrandedCause,
+    ListenerAccess, Mismatch, Refuser, Request, ServiceRole, Shortcut, StrandedCause,
 };
 
 use super::resource_limit::ResourceLimit;

@@ -14,7 +14,6 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::admin;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
 use crate::node::connections::check::{Check, Decision};
-use crate::node::connections::shortcuts;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
@@ -258,8 +257,6 @@ pub(in crate::node) enum Action {
     RegisterAgent(Box<AdmittedRegistration>),
     /// Convert this client connection into a connection to the TCP endpoint that it has requested.
     ConnectTcp(Box<Request>),
-    /// Relay a shortcut between an agent and another node.
-    Shortcut(shortcuts::Action),
     /// The tunnel has started serving this endpoint, possibly as a substitute for another node.
     AddUpstream(RouteKey, Option<InstanceId>),
     /// The tunnel no longer accepts calls for this endpoint.
@@ -327,9 +324,6 @@ pub(in crate::node) enum Role {
     PeerQuery,
     /// A link on which this node forwards calls to another node.
     OutboundLink,
-    /// The connection to another node in a splice, in which this node relays that node's calls to
-    /// an agent without parsing them.
-    Splice,
 }
 
 /// A step of a node's graceful shutdown. A connection accepted during shutdown receives only the

@@ -310,14 +310,12 @@ pub enum ToWorker {
     /// Returns a call from [`ToControlPlane::FindUpstream`], so that the worker routes it again. The
     /// latest routes are sent before this message.
     RetryRouting(Box<PendingCall>),
-    /// Asks the worker that owns a tunnel to offer its agent a shortcut, or to withdraw the offer.
+    /// Asks the worker that owns a tunnel to offer its agent a shortcut.
     OfferShortcut {
         /// The agent's tunnel.
         tunnel: Target,
         /// The entry node to which the agent should open a direct tunnel.
         entry_node: InstanceId,
-        /// Whether the agent should open the shortcut or close it.
-        should_open: bool,
     },
     /// The new routing table.
     Routes(Arc<Routes>),

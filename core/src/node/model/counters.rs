@@ -109,8 +109,6 @@ pub struct Tunnels {
     pub ending: u64,
     /// Serving tunnels that are shortcuts: extra tunnels that agents opened to bypass another node.
     pub shortcuts: u64,
-    /// Agent tunnels that this node relays byte for byte to other nodes (spliced shortcuts).
-    pub splices: u64,
     /// The total number of tunnels that have started serving.
     pub opened: u64,
     /// Closed tunnels, by reason.
@@ -194,7 +192,6 @@ impl Counters {
         self.tunnels.serving += other.tunnels.serving;
         self.tunnels.ending += other.tunnels.ending;
         self.tunnels.shortcuts += other.tunnels.shortcuts;
-        self.tunnels.splices += other.tunnels.splices;
         self.tunnels.opened += other.tunnels.opened;
         self.tunnels.closed.merge(&other.tunnels.closed);
         self.links.merge(&other.links);

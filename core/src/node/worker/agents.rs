@@ -8,14 +8,11 @@ use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::host::Event;
 use crate::interface::log_event::Shortcut;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
-use crate::node::connections::connection::{Connection as _, Role};
-use crate::node::connections::shortcuts::{self, splice::SpliceHalf};
+use crate::node::connections::connection::Role;
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::message::{ToControlPlane, ToWorker};
-use crate::protocols::http1::server::Request;
 use crate::protocols::rpc;
 use crate::routing::{RouteChange, RouteKey, Target};
 
@@ -35,7 +32,9 @@ impl Worker {
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.authorizer.index_holder(conn, &entry.kind, None);
-        self.adopt_as_agent(conn, Role::Client);
+        self.conns.update_role_counts(conn);
+        self.reporter.count(Count::ClientBecameAgent);
+        self.sync_drain_step(conn);
     }
 
     /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
@@ -54,12 +53,9 @@ impl Worker {
             self.io.send_to_control_plane(ToControlPlane::AgentDeclared(target, declaration));
         }
         if let Some(instance) = bypassed_node {
-            let Some(kind) = self.conns.agent(conn).map(|agent| agent.shortcut_kind) else {
-                return;
-            };
             let peer = self.router.peers().get(&instance);
             let node = peer.map_or_else(|| format!("{:016x}", instance.0), |peer| peer.id.clone());
-            let shortcut = Shortcut { endpoint: key.id, node, kind };
+            let shortcut = Shortcut { endpoint: key.id, node };
             return self.shortcuts.add(&mut self.io, conn, shortcut, instance);
         }
         tunnels::send_urls(&self.io, &mut self.conns, conn, &key);
@@ -102,13 +98,6 @@ impl Worker {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
         self.tunnels.retire(conn);
-    }
-
-    /// Updates the counts and the shutdown step of a connection that has become an agent's.
-    fn adopt_as_agent(&mut self, conn: ConnId, previous_role: Role) {
-        self.conns.update_role_counts(conn);
-        self.reporter.count(Count::BecameAgent(previous_role));
-        self.sync_drain_step(conn);
     }
 }
 
@@ -189,7 +178,6 @@ impl Worker {
     pub(super) fn request_reconnect(&mut self, conn: ConnId) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.connection_mut().request_reconnect(self.io.now());
-            self.expire_splice(conn);
             self.conns.mark_dirty(conn);
         }
     }
@@ -201,20 +189,6 @@ impl Worker {
 
 /// Shortcuts.
 impl Worker {
-    /// Performs a request of the connection `conn`.
-    pub(super) fn handle_shortcut(&mut self, conn: ConnId, action: shortcuts::Action) {
-        match action {
-            shortcuts::Action::Splice(admitted) => self.start_splice(conn, *admitted),
-            shortcuts::Action::AcceptSplice(request) => self.accept_splice(conn, &request),
-            shortcuts::Action::Relay(to, passed) => {
-                if let Some(Kind::Splice(half)) = self.conns.kind_mut(to) {
-                    half.on_splice_message(self.io.now(), passed);
-                    self.conns.mark_dirty(to);
-                }
-            }
-        }
-    }
-
     /// Counts a call that `link` has forwarded to `tunnel`. After enough calls, offers the tunnel's
     /// agent a shortcut to the node at the other end of the link.
     pub(super) fn count_toward_shortcut(
@@ -228,77 +202,20 @@ impl Worker {
             && let Some(entry_node) = inbound.entry_node
             && self.shortcuts.should_offer(&self.io, link, tunnel, endpoint, tunnel_count)
         {
-            self.offer_shortcut(tunnel, entry_node, true);
+            self.offer_shortcut(tunnel, entry_node);
         }
     }
 
-    /// Offers the agent of `tunnel` a shortcut to the entry node `entry_node`, or withdraws the
-    /// offer.
-    pub(super) fn offer_shortcut(
-        &mut self,
-        tunnel: Target,
-        entry_node: InstanceId,
-        should_open: bool,
-    ) {
+    /// Offers the agent of `tunnel` a shortcut to `entry_node`.
+    pub(super) fn offer_shortcut(&mut self, tunnel: Target, entry_node: InstanceId) {
         let Target::Tunnel { worker, conn } = tunnel else { return };
         if worker == self.io.id {
             self.conns.with_agent(&self.io, conn, |agent, now| {
-                agent.send_control_frame(now, rpc::Input::Shortcut(entry_node, should_open));
+                agent.send_control_frame(now, rpc::Input::Shortcut(entry_node));
             });
         } else {
-            let message = ToWorker::OfferShortcut { tunnel, entry_node, should_open };
+            let message = ToWorker::OfferShortcut { tunnel, entry_node };
             self.io.actions.push_back(message.send(worker));
-        }
-    }
-
-    /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
-    fn start_splice(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
-        let AdmittedRegistration { key, response, token, shortcut, origin } = admitted;
-        let now = self.io.now();
-        let may = self.shortcuts.may_splice(&key) && self.router.local_tunnel_count(&key) > 0;
-        if let Some(shortcut) =
-            shortcut.filter(|shortcut| may && self.router.can_dial(now, shortcut.entry_node))
-            && let Some(Kind::Agent(agent)) = self.conns.kind_mut(conn)
-            && let Some((peer, early, outbox)) = agent.switch_to_raw(now, response)
-            && let Some(dial) = self.dial_peer(shortcut.entry_node)
-        {
-            let other = dial.conn;
-            let token = token.as_ref().map(|(token, _)| token);
-            let headers = shortcuts::splice_headers(shortcut, &origin, peer, token);
-            let handshake = dial.tunnel_handshake(&self.io, &key, &headers);
-            let limits = || Arc::clone(&self.io.config.limits);
-            let half = SpliceHalf::for_node(now, conn, handshake, limits());
-            self.conns.insert(other, Kind::Splice(Box::new(half)));
-            let mut half = SpliceHalf::for_agent(now, other, outbox, limits());
-            half.on_socket_event(now, Event::Received(early));
-            if let Some(entry) = self.conns.get_mut(conn) {
-                entry.kind = Kind::Splice(Box::new(half));
-            }
-            self.shortcuts.add_splice(conn, shortcut.entry_node, key);
-            self.conns.update_role_counts(other);
-            self.conns.mark_dirty(other);
-        } else {
-            self.remove_connection(conn);
-        }
-    }
-
-    /// Asks an agent to close the connection `conn`, if it is spliced. This node cannot insert
-    /// frames into a splice, so it sends the request on the endpoint's regular tunnels.
-    fn expire_splice(&mut self, conn: ConnId) {
-        let Some((entry_node, endpoint)) = self.shortcuts.splice(conn).cloned() else { return };
-        for upstream in self.router.routes().upstreams(&endpoint).to_vec() {
-            self.offer_shortcut(upstream.place, entry_node, false);
-        }
-    }
-
-    /// Converts a connection on which another node relays a shortcut into an agent connection.
-    fn accept_splice(&mut self, conn: ConnId, request: &Request) {
-        if let Some(entry) = self.conns.get_mut(conn)
-            && let Kind::Inbound(link) = &mut entry.kind
-            && let Some(agent) = link.switch_to_agent(request)
-        {
-            entry.kind = Kind::Agent(Box::new(agent));
-            self.adopt_as_agent(conn, Role::Peer);
         }
     }
 }

@@ -12,7 +12,6 @@ use crate::access::quotas::{Owner, QuotaDecision};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::varint::to_u64;
 use crate::interface::host::{self, Port};
 use crate::node::connections::check::Check;
 use crate::node::connections::connection::{Action, Role};
@@ -67,7 +66,6 @@ impl Worker {
             }
             Action::RegisterAgent(admitted) => self.register_agent(conn, *admitted),
             Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
-            Action::Shortcut(action) => self.handle_shortcut(conn, action),
             Action::AddUpstream(endpoint, holder) => self.add_upstream(conn, endpoint, holder),
             Action::RemoveUpstream(endpoint, reason) => {
                 self.remove_upstream(conn, endpoint, reason);
@@ -196,8 +194,8 @@ impl Worker {
             ToWorker::ConnectionInfo(conn, info) => self.next_connection_info = Some((conn, info)),
             ToWorker::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             ToWorker::Routes(routes) => self.apply_routes(routes),
-            ToWorker::OfferShortcut { tunnel, entry_node, should_open } => {
-                self.offer_shortcut(tunnel, entry_node, should_open);
+            ToWorker::OfferShortcut { tunnel, entry_node } => {
+                self.offer_shortcut(tunnel, entry_node);
             }
             ToWorker::ReportAccess(conn, report) => {
                 self.conns.with_agent(&self.io, conn, |agent, _| agent.send_access_report(&report));
@@ -310,7 +308,6 @@ impl Worker {
             | Action::SyncRequest(_)
             | Action::RegisterAgent(_)
             | Action::ConnectTcp(_)
-            | Action::Shortcut(_)
             | Action::AddUpstream(..)
             | Action::RemoveUpstream(..)
             | Action::AgentStateChanged(..)
@@ -367,10 +364,7 @@ impl Worker {
                 }
             }
             Step::ReportInterrupted => {
-                // This node relays spliced tunnels without parsing them, so it cannot count their
-                // calls. Assume one for each, because an idle one would already have been closed.
-                let splices = self.conns.select(|entry| entry.connection().role() == Role::Splice);
-                let calls = self.router.calls() + to_u64(splices.len());
+                let calls = self.router.calls();
                 self.io.send_to_control_plane(ToControlPlane::Closed(calls));
             }
             Step::DropAllButQueries => {

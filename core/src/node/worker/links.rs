@@ -5,49 +5,23 @@ use super::connections::{Connections, Kind};
 use super::io::Io;
 use crate::basics::id::{ConnId, ConnIds, InstanceId, Side};
 use crate::basics::prelude::*;
-use crate::basics::seed::Seed;
 use crate::interface::host::{Action, Transport};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::node::connections::connection::Connection as _;
 use crate::node::connections::tunnel::outbound::OutboundLink;
 use crate::node::message::CallId;
 use crate::node::model::counters::LinkState;
-use crate::protocols::head::Fields;
-use crate::protocols::tunnel::ClientHandshake;
-use crate::routing::{Peers, RouteKey};
+use crate::routing::Peers;
 
 /// The connections that a worker has dialed to other nodes.
 #[derive(Debug)]
 pub(super) struct Links {
-    /// The IDs of the dialed connections: links and splices.
+    /// The IDs of the dialed connections.
     ids: ConnIds,
     /// The links to each node that are up or still opening, oldest first. No list is empty.
     open: BTreeMap<InstanceId, Vec<ConnId>>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
     logged_outages: BTreeSet<InstanceId>,
-}
-
-/// A connection to another node that the driver is opening.
-#[derive(Debug)]
-pub(super) struct Dial {
-    pub(super) conn: ConnId,
-    pub(super) to: SocketAddr,
-    pub(super) seed: Seed,
-}
-
-impl Dial {
-    /// Starts the handshake that opens a tunnel for `endpoint` on this connection.
-    pub(super) fn tunnel_handshake(
-        self,
-        io: &Io,
-        endpoint: &RouteKey,
-        headers: &Fields,
-    ) -> ClientHandshake {
-        let host = self.to.to_string();
-        let target = format!("/pico/v1/listener/{}", endpoint.id);
-        let limits = Arc::clone(&io.config.limits);
-        ClientHandshake::new(io.now(), &mut self.seed.into_rng(), &host, &target, headers, limits)
-    }
 }
 
 impl Links {
@@ -59,11 +33,11 @@ impl Links {
         }
     }
 
-    /// Asks the driver for a connection to another node, for a link or a splice.
-    pub(super) fn dial(&mut self, io: &mut Io, to: SocketAddr) -> Dial {
+    /// Asks the driver for a connection to another node.
+    pub(super) fn dial(&mut self, io: &mut Io, to: SocketAddr) -> ConnId {
         let conn = self.ids.issue();
         io.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
-        Dial { conn, to, seed: io.seed.fork_at("link", conn.number()) }
+        conn
     }
 
     /// Frees the ID of a dialed connection that has closed.

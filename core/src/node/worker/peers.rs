@@ -1,7 +1,6 @@
 //! Opens and uses the links to other nodes, and passes their state to the router.
 
 use super::connections::Kind;
-use super::links::Dial;
 use super::reporter::Count;
 use super::{Worker, tunnels};
 use crate::basics::id::{ConnId, InstanceId};
@@ -22,12 +21,6 @@ impl Worker {
         let gone = self.links.on_new_peers(&peers);
         let before = tunnels::node_count(self.router.peers());
         let node_count = tunnels::node_count(&peers);
-        if self.router.peers().keys().any(|instance| !peers.contains_key(instance)) {
-            // A spliced shortcut cannot outlive the node that relays it.
-            self.conns.disconnect_agents(&self.io, |agent| {
-                agent.spliced_by().is_some_and(|by| !peers.contains_key(&by))
-            });
-        }
         self.router.set_peers(peers);
         if node_count != before {
             for (_, conn) in self.tunnels.serving() {
@@ -93,13 +86,6 @@ impl Worker {
         }
     }
 
-    /// Dials another node if it is a known peer.
-    pub(super) fn dial_peer(&mut self, instance: InstanceId) -> Option<Dial> {
-        let to = self.router.peers().get(&instance)?.addr;
-        self.reporter.count(Count::Dialed);
-        Some(self.links.dial(&mut self.io, to))
-    }
-
     pub(super) fn on_link_up(&mut self, instance: InstanceId) {
         self.router.mark_link_up(self.io.now(), instance);
         self.reporter.count(Count::LinkOpened);
@@ -161,8 +147,12 @@ impl Worker {
         self.io.actions.extend(event.map(Action::Note));
     }
 
+    /// Dials another node if it is a known peer.
     fn dial_link(&mut self, instance: InstanceId) -> Option<ConnId> {
-        let Dial { conn, to, seed } = self.dial_peer(instance)?;
+        let to = self.router.peers().get(&instance)?.addr;
+        self.reporter.count(Count::Dialed);
+        let conn = self.links.dial(&mut self.io, to);
+        let seed = self.io.seed.fork_at("link", conn.number());
         let now = self.io.now();
         let config = Arc::clone(&self.io.config);
         let mut link =

@@ -9,7 +9,7 @@ use crate::interface::log_event::{LogEvent, Shortcut};
 use crate::node::message::ToControlPlane;
 use crate::routing::{EXACT_WEIGHT_MAX, RouteKey, Target};
 
-/// A worker's shortcuts: those that end at it, those that it may offer, and those that it splices.
+/// A worker's shortcuts: those that end at it, and those that it may offer.
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
     /// The shortcuts that accept calls.
@@ -18,8 +18,6 @@ pub(super) struct Shortcuts {
     /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
     relayed_call_counts: BTreeMap<(ConnId, Target), u32>,
     period_end: Option<Instant>,
-    /// The agent connections that the worker relays, each with its entry node and endpoint.
-    splices: BTreeMap<ConnId, (InstanceId, RouteKey)>,
 }
 
 impl Shortcuts {
@@ -71,26 +69,8 @@ impl Shortcuts {
                 .is_none_or(|limits| limits.tunnels.is_none())
     }
 
-    /// Records that the worker relays the agent's connection `conn` to `entry_node`.
-    pub(super) fn add_splice(&mut self, conn: ConnId, entry_node: InstanceId, endpoint: RouteKey) {
-        self.splices.insert(conn, (entry_node, endpoint));
-    }
-
-    pub(super) fn remove_splice(&mut self, conn: ConnId) {
-        self.splices.remove(&conn);
-    }
-
-    /// Returns the entry node and the endpoint of the agent's connection `conn`, if it is spliced.
-    pub(super) fn splice(&self, conn: ConnId) -> Option<&(InstanceId, RouteKey)> {
-        self.splices.get(&conn)
-    }
-
     pub(super) fn open_count(&self) -> usize {
         self.open.len()
-    }
-
-    pub(super) fn splice_count(&self) -> usize {
-        self.splices.len()
     }
 
     /// Counts one forwarded call for a (link, tunnel) pair, and returns the pair's count.
@@ -110,18 +90,10 @@ impl Shortcuts {
         }
         count
     }
-
-    /// Returns whether the limits allow another splice for `endpoint`.
-    pub(super) fn may_splice(&self, endpoint: &RouteKey) -> bool {
-        let its = self.splices.values().filter(|(_, other)| other == endpoint).count();
-        its < ENDPOINT_SPLICES_MAX && self.splices.len() < SPLICES_MAX
-    }
 }
 
 const COUNTING_PERIOD: Duration = Duration::from_secs(10);
 const PAIRS_MAX: usize = 1_024;
-const SPLICES_MAX: usize = 256;
-const ENDPOINT_SPLICES_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -142,16 +114,5 @@ mod tests {
                 .map(|()| shortcuts.should_offer(&io, link, io.tunnel(tunnel), &endpoint, || 1));
             assert_eq!(offers, [false, false, true, false]);
         }
-    }
-
-    #[test]
-    fn one_endpoint_cannot_take_all_splices() {
-        let mut shortcuts = Shortcuts::default();
-        let [shop, blog] = ["shop", "blog"].map(|name| RouteKey::http(name.parse().unwrap()));
-        for conn in conns::<ENDPOINT_SPLICES_MAX>() {
-            assert!(shortcuts.may_splice(&shop));
-            shortcuts.add_splice(conn, InstanceId(1), shop.clone());
-        }
-        assert!(!shortcuts.may_splice(&shop) && shortcuts.may_splice(&blog));
     }
 }

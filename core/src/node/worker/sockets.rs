@@ -17,7 +17,6 @@ use crate::node::connections::admin::AdminConnection;
 use crate::node::connections::admit::{Admission, is_own_machine};
 use crate::node::connections::check::Decision;
 use crate::node::connections::client::{Client, http1::Http1Connection, tcp::TcpConnection};
-use crate::node::connections::connection::Role;
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::connections::tunnel::inbound::InboundLink;
 use crate::node::message::CallId;
@@ -191,11 +190,8 @@ impl Worker {
         self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.remove(link.instance_id(), conn);
-        }
-        if matches!(role, Role::OutboundLink | Role::Splice) {
             self.links.release(conn);
         }
-        self.shortcuts.remove_splice(conn);
         self.reporter.count(Count::Closed(role));
         for action in entry.connection_mut().abort_calls(self.io.now()) {
             self.report_last_action(role, action);

@@ -17,9 +17,8 @@ use crate::interface::limit_hits::LimitHits;
 use crate::node::api::cluster_query::WorkerView;
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::model::counters::{Counters, LinkState};
-use crate::node::model::status::entries::TunnelEntry;
 use crate::node::model::status::report::WorkerData;
-use crate::node::model::status::{Paging, Query, ShortcutKind};
+use crate::node::model::status::{Paging, Query};
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 
 /// Read-only access to the parts that status queries cover.
@@ -55,7 +54,6 @@ impl WorkerView for View<'_> {
         (counters.calls.on_tunnels, counters.calls.on_links) = self.router.calls_by_kind();
         counters.tunnels.serving = self.serving_tunnel_count();
         counters.tunnels.shortcuts = to_u64(self.shortcuts.open_count());
-        counters.tunnels.splices = to_u64(self.shortcuts.splice_count());
         for (_, state) in self.link_states() {
             match state {
                 LinkState::Up => counters.links.up += 1,
@@ -133,13 +131,10 @@ impl View<'_> {
     fn tunnel_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
         let now = self.io.now();
         let row = |conn| self.conns.agent(conn)?.status_row((self.io.id, conn.number()), now);
-        // The peer of a spliced shortcut is another node, whose address a tenant must not see.
-        let is_shown =
-            |row: &TunnelEntry| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
         let rows = |cursor| {
             let behind = self.tunnels.after(self.io.id, cursor);
             let selected = behind.filter(|(key, _)| tenant.includes(&key.id));
-            selected.map(|(_, conn)| conn).filter_map(row).filter(is_shown)
+            selected.map(|(_, conn)| conn).filter_map(row)
         };
         let total = if tenant.is_all() { self.tunnels.serving_count() } else { rows(None).count() };
         let page = rows(paging.after.as_deref()).take(paging.limit.saturating_add(1));

@@ -29,8 +29,8 @@ pub(super) enum Kind {
     Token,
     /// Announces whether the agent is paused. Older peers skip this frame.
     Paused,
-    /// Asks the agent to open or close a shortcut (a direct tunnel to an entry node). Older peers
-    /// skip this frame.
+    /// Asks the agent to open a shortcut (a direct tunnel to an entry node). Older peers skip this
+    /// frame.
     Shortcut,
     /// Announces whether the agent's service is healthy. Older peers skip this frame.
     Health,

@@ -518,8 +518,8 @@ impl<T: Copy> crate::Machine for Machine<T> {
             Input::Paused(paused) => {
                 self.sender.send_frame(Kind::Paused, StreamId(0), &[u8::from(paused)]);
             }
-            Input::Shortcut(first, wanted) => {
-                let payload = [&first.0.to_be_bytes()[..], &[wanted.into()]].concat();
+            Input::Shortcut(entry_node) => {
+                let payload = [&entry_node.0.to_be_bytes()[..], &[1]].concat();
                 self.sender.send_frame(Kind::Shortcut, StreamId(0), &payload);
             }
             Input::Lost(reason) => self.close(reason),

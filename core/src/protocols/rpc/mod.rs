@@ -161,9 +161,9 @@ pub enum Input<T> {
     Token(Token),
     /// Announces whether the local side is temporarily refusing calls. Older peers skip this frame.
     Paused(bool),
-    /// Asks the agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to the given
-    /// entry node, which saves the hop between two nodes. Older peers skip this frame.
-    Shortcut(InstanceId, bool),
+    /// Asks the agent to open a shortcut: a direct tunnel to the given entry node, which saves the
+    /// hop between two nodes. Older peers skip this frame.
+    Shortcut(InstanceId),
     /// The connection was lost. Resets every call with this reason, then emits `Closed`.
     Lost(Reason),
 }
@@ -207,9 +207,8 @@ pub enum Action<T> {
     Token(Token),
     /// The peer reported whether it is temporarily refusing calls.
     Paused(bool),
-    /// The peer asks this agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to
-    /// the given entry node.
-    Shortcut(InstanceId, bool),
+    /// The peer asks this agent to open a shortcut: a direct tunnel to the given entry node.
+    Shortcut(InstanceId),
     /// Close the connection with this reason: the peer violated the protocol or timed out, or the
     /// connection was lost. This is the last action, and every call has already been reset.
     Closed(Reason),

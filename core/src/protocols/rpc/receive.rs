@@ -332,10 +332,9 @@ impl<T: Copy> Machine<T> {
 
     fn on_shortcut(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let (instance, rest) = payload.split_first_chunk().ok_or(Reason::BadFrame)?;
-        self.actions.push_back(Action::Shortcut(
-            InstanceId(u64::from_be_bytes(*instance)),
-            parse_bool(rest)?,
-        ));
+        if parse_bool(rest)? {
+            self.actions.push_back(Action::Shortcut(InstanceId(u64::from_be_bytes(*instance))));
+        }
         Ok(())
     }
 

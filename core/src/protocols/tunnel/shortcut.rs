@@ -14,26 +14,20 @@ pub(crate) struct ShortcutHeader {
     pub(crate) entry_node: InstanceId,
     /// The instance ID of the owning node, which holds the agent's regular tunnel.
     pub(crate) owning_node: InstanceId,
-    /// Whether the owning node may relay (splice) the connection's bytes to the entry node, if the
-    /// agent reaches the owning node instead.
-    pub(crate) allows_splice: bool,
 }
 
 impl ShortcutHeader {
     /// Parses the shortcut header. Returns `None` if it is missing or malformed.
     pub(crate) fn from_headers(fields: &Fields) -> Option<Self> {
-        let mut words = fields.get(HEADER_NAME)?.splitn(3, |byte| *byte == b' ');
+        let mut words = fields.get(HEADER_NAME)?.splitn(2, |byte| *byte == b' ');
         let entry_node = parse_instance_id(words.next()?)?;
         let owning_node = parse_instance_id(words.next()?)?;
-        let splice = words.next();
-        let fits = entry_node != owning_node && matches!(splice, None | Some(b"splice"));
-        fits.then_some(Self { entry_node, owning_node, allows_splice: splice.is_some() })
+        (entry_node != owning_node).then_some(Self { entry_node, owning_node })
     }
 
     /// Adds the shortcut header to a handshake's headers.
     pub(crate) fn write_header(self, fields: &mut Fields) {
-        let splice = if self.allows_splice { " splice" } else { "" };
-        let value = format!("{:016x} {:016x}{splice}", self.entry_node.0, self.owning_node.0);
+        let value = format!("{:016x} {:016x}", self.entry_node.0, self.owning_node.0);
         fields.push(HEADER_NAME.as_bytes(), value.as_bytes());
     }
 }

@@ -174,7 +174,7 @@ object! {
         subject: Option<String> = Some(row.subject.clone()).filter(|subject| !subject.is_empty()),
         paused: bool = row.paused,
         state: String = tunnel_state(row).into(),
-        shortcut: Option<String> = row.shortcut.map(|kind| kind.name().into()),
+        shortcut: Option<String> = row.is_shortcut.then(|| "direct".into()),
         agent: Agent = Agent::from(&row.agent),
         age_seconds: u64 = row.age.as_secs(),
         rtt_ms: Option<f64> = row.rtt.map(millis),

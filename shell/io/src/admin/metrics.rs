@@ -162,8 +162,8 @@ impl MetricsCollector {
         page.gauge("pico_tunnels_ending", help, counters.tunnels.ending)?;
         let help = "Tunnels that are shortcuts to agents registered on other nodes.";
         page.gauge("pico_shortcuts", help, counters.tunnels.shortcuts)?;
-        let help = "Shortcuts to other nodes that are spliced through this node.";
-        page.gauge("pico_splices", help, counters.tunnels.splices)?;
+        let help = "Deprecated, and always 0.";
+        page.gauge("pico_splices", help, 0)?;
         let help = "Agent tunnels opened.";
         page.counter("pico_tunnels_opened", help, counters.tunnels.opened)?;
         let help = "Agent tunnels closed, by error code.";

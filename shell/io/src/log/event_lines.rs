@@ -240,7 +240,8 @@ pub(super) fn format_endpoints(endpoints: &[EndpointId]) -> String {
 pub(super) fn shortcut_changed(shortcut: &Shortcut, reason: Option<Reason>, is_agent: bool) {
     let endpoint = endpoint_name(&shortcut.endpoint);
     let node = shortcut.node.as_str();
-    let kind = shortcut.kind.name();
+    // `spec/shortcuts.md` has this field, although there is only one kind.
+    let kind = "direct";
     let change = if reason.is_some() { "closed" } else { "opened" };
     let code = reason.map(|reason| reason.codes().code);
     let reason = reason.map(field::display);

@@ -234,10 +234,9 @@ impl Subject for Agent {
         if let (true, Step::Bytes(at, _) | Step::Stall(at, _) | Step::Take(at, _)) =
             (self.shortcuts, step)
         {
-            events.extend(self.run_nodes(
-                now,
-                Some((*at, &Act::Shortcut(InstanceId(4 + *at as u64 % 2), *at < 6))),
-            ));
+            events.extend(
+                self.run_nodes(now, Some((*at, &Act::Shortcut(InstanceId(4 + *at as u64 % 2))))),
+            );
         }
         let event = match step {
             Step::Node(..) => None,

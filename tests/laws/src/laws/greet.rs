@@ -41,7 +41,7 @@ pub(super) fn handshake(port: Port, variant: Option<usize>) -> Vec<u8> {
         None => return usual.to_vec(),
         Some(0..=2) => (usual, "X-Pico-Shortcuts: 1"),
         Some(3..=4) => (HANDSHAKE, "X-Pico-Shortcut: 0000000000000001 0000000000000002"),
-        Some(_) => (HANDSHAKE, "X-Pico-Shortcut: 0000000000000002 0000000000000001 splice"),
+        Some(_) => (HANDSHAKE, "X-Pico-Shortcut: 0000000000000002 0000000000000001"),
     };
     [&head[..head.len() - 2], field.as_bytes(), b"\r\n\r\n"].concat()
 }

@@ -60,8 +60,8 @@ pub enum Act {
     Take(usize, usize),
     /// Starts draining the tunnel, so that the peer opens no more calls.
     Drain,
-    /// Asks the peer to open (`true`) or close a shortcut (a direct tunnel) to the given node.
-    Shortcut(InstanceId, bool),
+    /// Asks the peer to open a shortcut (a direct tunnel) to the given node.
+    Shortcut(InstanceId),
 }
 
 /// The state of the calls on one end of a tunnel, as tracked by its caller.
@@ -104,7 +104,7 @@ impl CallTable {
         let which = match *act {
             Act::Open(end) => return tunnel.may_open().then(|| self.open(tunnel, end)),
             Act::Drain => return Some(rpc::Input::Drain),
-            Act::Shortcut(first, wanted) => return Some(rpc::Input::Shortcut(first, wanted)),
+            Act::Shortcut(entry_node) => return Some(rpc::Input::Shortcut(entry_node)),
             Act::Respond(which, ..)
             | Act::Data(which, ..)
             | Act::Trailers(which)

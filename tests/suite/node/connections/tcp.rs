@@ -210,10 +210,8 @@ fn a_client_cannot_name_the_user_of_a_private_endpoint() {
         rig.grant = Some(user("ann", "i", "1"));
     }
     // TCP endpoints have no shortcuts, so this request for one opens a regular tunnel.
-    let headers = [
-        ("Authorization", "Bearer t"),
-        ("X-Pico-Shortcut", "0000000000000001 0000000000000002 splice"),
-    ];
+    let headers =
+        [("Authorization", "Bearer t"), ("X-Pico-Shortcut", "0000000000000002 0000000000000001")];
     let target = "/pico/v1/listener/a/tcp/private";
     let agent = Agent::open(&mut cluster.nodes[1], 0, Port::Upstream, target, headers);
     cluster.agents.push((1, agent));

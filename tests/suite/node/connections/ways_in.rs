@@ -51,7 +51,7 @@ fn ways_of(port: Port) -> Vec<&'static str> {
         Port::Proxy => [&["http1", "http2", "agents", "api", "udp"][..], &tcp].concat(),
         Port::Redirect => vec!["redirect"],
         Port::Upstream => vec!["upstream"],
-        Port::Gossip => vec!["splice", "link", "gossip"],
+        Port::Gossip => vec!["link", "gossip"],
         Port::Admin => vec!["admin"],
     }
 }
@@ -161,7 +161,6 @@ fn opening(way: &str, endpoint: &str) -> Vec<u8> {
              Sec-WebSocket-Protocol: pico.{protocol}.v1"
         )
     };
-    let register = upgrade(&format!("listener/{endpoint}"), "rpc");
     let start = match way {
         "fixed" | "udp" | "passthrough" => return Vec::new(),
         "http2" => {
@@ -171,8 +170,7 @@ fn opening(way: &str, endpoint: &str) -> Vec<u8> {
         "api" => return b"HEAD /pico/v1/api/ HTTP/1.1\r\nHost: localhost\r\n\r\n".into(),
         "connect" => "CONNECT a:22 HTTP/1.1".into(),
         "websocket" => upgrade("tcp/a", "tcp"),
-        "upstream" | "agents" => register,
-        "splice" => register + "\r\nX-Pico-Shortcut: 0000000000000001 0000000000000002 splice",
+        "upstream" | "agents" => upgrade(&format!("listener/{endpoint}"), "rpc"),
         "link" => upgrade("node", "rpc") + "\r\nX-Pico-Node: 0000000000000002",
         "gossip" => "GET /pico/v1/status/tunnels HTTP/1.1".into(),
         _ => panic!("no test exercises {way}"),

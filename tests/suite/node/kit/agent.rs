@@ -21,9 +21,8 @@ pub struct Agent {
     /// The calls that the agent has received, oldest first.
     pub called: VecDeque<(StreamId, RequestHead)>,
     pub said: Vec<(StreamId, StreamEvent)>,
-    /// The shortcut offers received: a node's instance ID, and whether the agent should open or
-    /// close a direct tunnel to that node.
-    pub offers: Vec<(InstanceId, bool)>,
+    /// The entry nodes to which the agent has been offered a shortcut.
+    pub offers: Vec<InstanceId>,
     /// The number of nodes that the node has last announced.
     pub node_count: Option<usize>,
     pub peer_drains: bool,
@@ -173,8 +172,8 @@ impl Agent {
                 }
                 tunnel::Action::Rpc(rpc::Action::Nodes(count)) => self.node_count = Some(count),
                 tunnel::Action::Rpc(rpc::Action::PeerDrains) => self.peer_drains = true,
-                tunnel::Action::Rpc(rpc::Action::Shortcut(first, wanted)) => {
-                    self.offers.push((first, wanted));
+                tunnel::Action::Rpc(rpc::Action::Shortcut(entry_node)) => {
+                    self.offers.push(entry_node);
                 }
                 tunnel::Action::Rpc(_) | tunnel::Action::Finish => {}
                 tunnel::Action::Closed(reason) => self.closed = Some(reason),

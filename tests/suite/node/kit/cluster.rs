@@ -46,6 +46,8 @@ pub struct Cluster {
     pub mute: BTreeSet<usize>,
     /// Links that currently deliver no bytes.
     pub blocked: BTreeSet<usize>,
+    /// Agents that currently neither read nor send.
+    pub frozen_agents: BTreeSet<usize>,
     /// Nodes whose writes to their disks do not complete.
     pub stalled_disks: BTreeSet<usize>,
     /// Whether the requests with which nodes pull records fail.
@@ -185,8 +187,10 @@ impl Cluster {
     /// Delivers all traffic and completes all writes to disks, until the cluster is idle.
     pub fn settle(&mut self) {
         loop {
-            for (node, agent) in &mut self.agents {
-                agent.pump(&mut self.nodes[*node]);
+            for (index, (node, agent)) in self.agents.iter_mut().enumerate() {
+                if !self.frozen_agents.contains(&index) {
+                    agent.pump(&mut self.nodes[*node]);
+                }
             }
             let steps = [Self::store, Self::connect, Self::carry_streams, Self::carry_datagrams];
             if !steps.iter().any(|step| step(self)) {

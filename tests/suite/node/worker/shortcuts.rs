@@ -6,20 +6,18 @@
 
 use crate::node::kit::stream_events::{GET, POST, called, status};
 use crate::node::kit::{Agent, At, Cluster, Rig, data, instance_id, route_key};
-use pico_core::host::{Address, Input, Port};
+use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::LogEvent;
-use pico_core::log_event::ShortcutKind;
 use pico_core::node::{Message, NodeConfig};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
-use pico_core::{Limits, Reason, rpc};
+use pico_core::{Reason, rpc};
 use pico_support::table;
 use std::time::Duration;
 
 const DIRECT: &str = "0000000000000001 0000000000000002";
-const SPLICE: &str = "0000000000000001 0000000000000002 splice";
 
 fn offer_early(config: &mut NodeConfig) {
     config.shortcut_requests = 3;
@@ -49,23 +47,28 @@ fn cluster_with(node: usize, change: impl Fn(&mut NodeConfig)) -> (Cluster, usiz
     (c, tunnel)
 }
 
-/// Opens a shortcut by connecting to `node`, and returns its index among the agents. The shortcut
-/// is direct if `node` is 0, and is spliced through to node 0 if `node` is 1.
-fn shortcut(c: &mut Cluster, node: usize) -> usize {
-    let agent = Agent::shortcut(&mut c.nodes[node], 1, SPLICE);
-    c.agents.push((node, agent));
+/// Opens a shortcut to a worker of node 0, and returns its index among the agents.
+fn shortcut(c: &mut Cluster, worker: usize) -> usize {
+    let agent = Agent::shortcut(&mut c.nodes[0], worker, DIRECT);
+    c.agents.push((0, agent));
     c.settle();
     c.agents.len() - 1
 }
 
-/// Sends a shortcut handshake to a node, immediately followed by the bytes in `behind`.
-fn handshake(c: &mut Cluster, node: usize, port: Port, field: &str, behind: &str) -> At {
+/// Resets the connection of a shortcut.
+fn cut(c: &mut Cluster, shortcut: usize) {
+    c.nodes[0].lose(c.agents[shortcut].1.at);
+    c.settle();
+}
+
+/// Sends a shortcut handshake to a node.
+fn handshake(c: &mut Cluster, node: usize, port: Port, field: &str) -> At {
     let at = c.nodes[node].accept(0, port);
     let text = format!(
         "GET /pico/v1/listener/a HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\
          Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
          Sec-WebSocket-Protocol: pico.rpc.v1\r\nX-Pico-Audience: public\r\n\
-         X-Pico-Shortcut: {field}\r\n\r\n{behind}"
+         X-Pico-Shortcut: {field}\r\n\r\n"
     );
     c.receive((node, at), text.as_bytes());
     at
@@ -98,38 +101,46 @@ fn end_waits(c: &mut Cluster) -> Vec<Failure> {
     failures
 }
 
-fn splices(c: &Cluster) -> u64 {
-    c.nodes[1].workers.iter().map(|worker| worker.counters().tunnels.splices).sum()
-}
-
 #[test]
 fn shortcut_handshake_outcomes_match_the_specification() {
     let rows = table::rows(&table::page("shortcuts.md"), "node reached");
-    assert_eq!(rows.len(), 6);
+    assert_eq!(rows.len(), 3);
     for (row, port) in rows.iter().flat_map(|row| [(row, Port::Upstream), (row, Port::Proxy)]) {
         let (mut c, _) = cluster();
         let nodes = ["the entry node", "the owning node", "another node"];
         let node = nodes.iter().position(|name| *name == row[0]).unwrap();
-        let field = if row[1].starts_with("without") { DIRECT } else { SPLICE };
-        let at = handshake(&mut c, node, port, field, "");
+        let at = handshake(&mut c, node, port, DIRECT);
         let text = c.text((node, at));
         assert!(text.starts_with("HTTP/1.1 101"), "{text}");
-        let outcome = match (text.contains(field), splices(&c)) {
-            (false, 0) => "no shortcut",
-            (true, 0) => "direct",
-            (true, 1) => "spliced",
-            other => panic!("{other:?}"),
-        };
-        assert_eq!(outcome, row[2], "{row:?}");
+        let outcome = if text.contains(DIRECT) { "shortcut" } else { "no shortcut" };
+        assert_eq!(outcome, row[1], "{row:?}");
     }
+}
+
+#[test]
+fn splice_attempt_of_version_0_1_6_is_declined_and_calls_stay_on_the_link() {
+    let splice = format!("{DIRECT} splice");
+    let (mut c, tunnel) = cluster();
+    // An agent closes a connection whose response lacks the header.
+    for node in 0..3 {
+        let at = handshake(&mut c, node, Port::Upstream, &splice);
+        let text = c.text((node, at));
+        assert!(text.starts_with("HTTP/1.1 101") && !text.contains("shortcut"), "{text}");
+        c.nodes[node].lose(at);
+    }
+    // An owning node relays the attempt to the entry node's gossip port.
+    let at = handshake(&mut c, 0, Port::Gossip, &splice);
+    assert_eq!((status(&mut c, (0, at)), c.dials), (404, 0));
+    serves(&mut c, tunnel);
+    assert_eq!(c.relayed(1), 1);
 }
 
 #[test]
 fn malformed_shortcut_header_is_ignored() {
     let same = "0000000000000001 0000000000000001";
-    for field in ["", "1 2", &DIRECT[..16], same, &format!("{SPLICE} too")] {
+    for field in ["", "1 2", &DIRECT[..16], same, &format!("{DIRECT} too")] {
         let (mut c, _) = cluster();
-        let at = handshake(&mut c, 0, Port::Upstream, field, "");
+        let at = handshake(&mut c, 0, Port::Upstream, field);
         let text = c.text((0, at));
         assert!(text.starts_with("HTTP/1.1 101") && !text.contains("shortcut"), "{text}");
     }
@@ -140,7 +151,7 @@ fn shortcut_is_offered_once_per_period_above_the_request_threshold() {
     let (mut c, tunnel) = cluster();
     for (calls, offers) in [(2, 0), (2, 0), (3, 1), (9, 2)] {
         (0..calls).for_each(|_| serves(&mut c, tunnel));
-        assert_eq!(c.agents[tunnel].1.offers, vec![(instance_id(0), true); offers]);
+        assert_eq!(c.agents[tunnel].1.offers, vec![instance_id(0); offers]);
         c.pass(Duration::from_secs(10));
     }
 }
@@ -156,17 +167,17 @@ fn node_with_shortcuts_disabled_or_tunnel_quotas_neither_offers_nor_accepts_shor
             });
             (0..9).for_each(|_| serves(&mut c, tunnel));
             assert_eq!(c.agents[tunnel].1.offers, []);
-            let at = handshake(&mut c, node, Port::Upstream, SPLICE, "");
-            assert!(!c.text((node, at)).contains(SPLICE));
+            let at = handshake(&mut c, node, Port::Upstream, DIRECT);
+            assert!(!c.text((node, at)).contains(DIRECT));
         }
     }
 }
 
 #[test]
 fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
-    for node in [0, 1] {
+    for worker in [0, 1] {
         let (mut c, tunnel) = cluster();
-        let shortcut = shortcut(&mut c, node);
+        let shortcut = shortcut(&mut c, worker);
         serves(&mut c, shortcut);
         assert_eq!(c.relayed(1), 0);
         assert_eq!(
@@ -182,7 +193,7 @@ fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
         // The control plane misses the shortcut's drain, so the workers keep selecting the
         // shortcut.
         c.nodes[0].deaf.insert(2);
-        c.agents[shortcut].1.tell(&mut c.nodes[node], rpc::Input::Drain);
+        c.agents[shortcut].1.tell(&mut c.nodes[0], rpc::Input::Drain);
         c.settle();
         serves(&mut c, tunnel);
         answers(&mut c, shortcut, before);
@@ -205,21 +216,18 @@ fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
             })
             .collect()
     };
-    for (node, kind, why) in [
-        (0, ShortcutKind::Direct, Reason::Draining),
-        (1, ShortcutKind::Spliced, Reason::ConnectionLost),
-    ] {
+    for why in [Reason::Draining, Reason::ConnectionLost] {
         let (mut c, _) = cluster();
-        let agent = shortcut(&mut c, node);
+        let agent = shortcut(&mut c, 1);
         let [LogEvent::ShortcutOpened { shortcut: opened, .. }] = &events(&mut c)[..] else {
             panic!("expected one event");
         };
-        assert_eq!((opened.endpoint.as_str(), &*opened.node, opened.kind), ("a", "n1", kind));
+        assert_eq!((opened.endpoint.as_str(), &*opened.node), ("a", "n1"));
         if why == Reason::Draining {
             c.agents[agent].1.tell(&mut c.nodes[0], rpc::Input::Drain);
             c.settle();
         } else {
-            c.cut(0);
+            cut(&mut c, agent);
         }
         let [LogEvent::ShortcutClosed { shortcut, reason, .. }] = &events(&mut c)[..] else {
             panic!("expected one event");
@@ -231,7 +239,7 @@ fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
 #[test]
 fn shortcut_does_not_change_the_load_balance_between_agents() {
     let (mut c, _) = cluster();
-    let (other, shortcut) = (c.agent(2, 0, "a"), shortcut(&mut c, 0));
+    let (other, shortcut) = (c.agent(2, 0, "a"), shortcut(&mut c, 1));
     c.asks(40, GET);
     assert_eq!([other, shortcut].map(|agent| c.agents[agent].1.called.len()), [20, 20]);
 }
@@ -240,9 +248,9 @@ fn shortcut_does_not_change_the_load_balance_between_agents() {
 fn shortcuts_are_unused_until_every_tunnel_of_the_owning_node_has_one() {
     let (mut c, tunnel) = cluster();
     c.route_with(0, "a", 1, 2);
-    let first = shortcut(&mut c, 0);
+    let first = shortcut(&mut c, 1);
     serves(&mut c, tunnel);
-    let second = shortcut(&mut c, 0);
+    let second = shortcut(&mut c, 1);
     c.asks(8, GET);
     assert_eq!([first, second].map(|agent| c.agents[agent].1.called.len()), [4, 4]);
 }
@@ -250,7 +258,7 @@ fn shortcuts_are_unused_until_every_tunnel_of_the_owning_node_has_one() {
 #[test]
 fn shortcut_is_bypassed_for_ntlm_and_when_the_owning_node_is_leaving() {
     let (mut c, tunnel) = cluster();
-    shortcut(&mut c, 0);
+    shortcut(&mut c, 1);
     let client = c.ask(0, 0, &GET.replace("Host:", "Authorization: NTLM abcd\r\nHost:"));
     answers(&mut c, tunnel, client);
     c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().health = PeerHealth::Leaving);
@@ -260,7 +268,7 @@ fn shortcut_is_bypassed_for_ntlm_and_when_the_owning_node_is_leaving() {
 #[test]
 fn small_calls_bypass_a_shortcut_that_carries_a_large_body() {
     let (mut c, tunnel) = cluster();
-    let shortcut = shortcut(&mut c, 1);
+    let shortcut = shortcut(&mut c, 0);
     c.ask(0, 0, GET);
     let (stream, _) = c.called(shortcut);
     c.respond(shortcut, stream, &[], false);
@@ -285,8 +293,8 @@ fn calls_fall_back_to_the_link_while_a_shortcut_is_unresponsive() {
     let (mut c, tunnel) = cluster();
     // Late gossip about the tunnel would make the entry node doubt the shortcut at once.
     c.await_routes();
-    let shortcut = shortcut(&mut c, 1);
-    c.blocked.insert(0);
+    let shortcut = shortcut(&mut c, 0);
+    c.frozen_agents.insert(shortcut);
     for millis in [0, 499] {
         c.pass(Duration::from_millis(millis));
         c.ask(0, 0, POST);
@@ -294,7 +302,7 @@ fn calls_fall_back_to_the_link_while_a_shortcut_is_unresponsive() {
     }
     c.pass(Duration::from_millis(1));
     (0..2).for_each(|_| serves(&mut c, tunnel));
-    c.blocked.clear();
+    c.frozen_agents.clear();
     (0..2).for_each(|_| drop(c.called(shortcut)));
     serves(&mut c, shortcut);
 }
@@ -302,14 +310,14 @@ fn calls_fall_back_to_the_link_while_a_shortcut_is_unresponsive() {
 #[test]
 fn calls_avoid_the_owning_node_of_a_silent_shortcut_if_another_upstream_is_healthy() {
     let (mut c, tunnel) = cluster();
-    let shortcut = shortcut(&mut c, 1);
-    c.blocked.insert(0);
+    let shortcut = shortcut(&mut c, 0);
+    c.frozen_agents.insert(shortcut);
     c.ask(0, 0, POST);
     let other = c.agent(2, 0, "a");
     c.pass(Duration::from_millis(500));
     c.asks(20, POST);
     assert_eq!([tunnel, other].map(|agent| c.agents[agent].1.called.len()), [0, 20]);
-    c.blocked.clear();
+    c.frozen_agents.clear();
     c.settle();
     c.asks(5, POST);
     assert_eq!(c.agents[shortcut].1.called.len(), 1 + 5);
@@ -319,9 +327,9 @@ fn calls_avoid_the_owning_node_of_a_silent_shortcut_if_another_upstream_is_healt
 fn calls_use_the_other_shortcuts_of_an_owning_node_while_one_is_silent() {
     let (mut c, tunnel) = cluster();
     c.route_with(0, "a", 1, 2);
-    shortcut(&mut c, 1);
-    let direct = shortcut(&mut c, 0);
-    c.blocked.insert(0);
+    let silent = shortcut(&mut c, 0);
+    let direct = shortcut(&mut c, 1);
+    c.frozen_agents.insert(silent);
     // A route change makes the entry node ping both shortcuts.
     c.route_with(0, "a", 1, 2);
     c.settle();
@@ -333,14 +341,14 @@ fn calls_use_the_other_shortcuts_of_an_owning_node_while_one_is_silent() {
 fn shortcut_loss_retries_a_get_over_the_link_but_fails_a_post() {
     for silently in [false, true] {
         let (mut c, tunnel) = cluster();
-        shortcut(&mut c, 1);
+        let shortcut = shortcut(&mut c, 0);
         let (get, post) = (c.ask(0, 0, GET), c.ask(0, 0, POST));
         c.agent(2, 0, "a");
         c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Suspect);
         if silently {
-            c.blocked.insert(0);
+            c.frozen_agents.insert(shortcut);
         } else {
-            c.cut(0);
+            cut(&mut c, shortcut);
         }
         c.pass(Duration::from_secs(21));
         answers(&mut c, tunnel, get);
@@ -353,11 +361,11 @@ fn shortcut_loss_retries_a_get_over_the_link_but_fails_a_post() {
 fn retry_after_shortcut_loss_prefers_another_node_to_the_owning_node() {
     for comes_later in [false, true] {
         let (mut c, tunnel) = cluster();
-        shortcut(&mut c, 1);
+        let shortcut = shortcut(&mut c, 0);
         c.asks(20, GET);
         let other = if comes_later { c.online(2, 0, "a") } else { c.agent(2, 0, "a") };
         c.nodes[0].deaf.insert(2);
-        c.cut(0);
+        cut(&mut c, shortcut);
         c.nodes[0].deaf.clear();
         c.route(0, "a", 2);
         assert_eq!(end_waits(&mut c).is_empty(), !comes_later);
@@ -369,7 +377,7 @@ fn retry_after_shortcut_loss_prefers_another_node_to_the_owning_node() {
 fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_node() {
     for (weight, beside_a_suspect) in [(1, false), (1, true), (2, false), (2, true)] {
         let (mut c, tunnel) = cluster();
-        shortcut(&mut c, 1);
+        let shortcut = shortcut(&mut c, 0);
         let client = c.ask(0, 0, GET);
         c.route_with(0, "a", 1, weight);
         if beside_a_suspect {
@@ -379,7 +387,7 @@ fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_no
             });
         }
         c.nodes[0].deaf.insert(2);
-        c.cut(0);
+        cut(&mut c, shortcut);
         assert!(c.idle(tunnel), "{weight}, {beside_a_suspect}");
         // If another upstream exists, the control plane holds a call only if it is marked as stale.
         assert_eq!(end_waits(&mut c) == [Failure::Stale], beside_a_suspect);
@@ -389,13 +397,14 @@ fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_no
 }
 
 #[test]
-fn calls_fail_over_to_a_leaving_node_when_the_splicing_node_dies() {
+fn calls_fail_over_to_a_leaving_node_when_a_shortcut_and_its_owning_node_are_lost() {
     let (mut c, _) = cluster();
-    shortcut(&mut c, 1);
+    let shortcut = shortcut(&mut c, 0);
     c.asks(20, GET);
     let other = c.agent(2, 0, "a");
     c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().health = PeerHealth::Leaving);
     c.nodes[0].deaf.insert(2);
+    c.nodes[0].lose(c.agents[shortcut].1.at);
     c.kill(1);
     c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().health = PeerHealth::Suspect);
     end_waits(&mut c);
@@ -408,7 +417,7 @@ fn request_that_an_agent_refuses_on_a_shortcut_keeps_its_retries() {
     let (mut c, tunnel) = cluster();
     let tunnels = [tunnel, c.online(1, 0, "a")];
     c.route_with(0, "a", 1, 2);
-    let shortcuts = [0, 0].map(|node| shortcut(&mut c, node));
+    let shortcuts = [1, 1].map(|worker| shortcut(&mut c, worker));
     let client = c.ask(0, 0, POST);
     for agents in [shortcuts, tunnels] {
         let ((agent, stream), reason) = (called(&mut c, agents), Reason::Paused);
@@ -424,7 +433,7 @@ fn request_that_an_agent_refuses_on_a_shortcut_keeps_its_retries() {
 fn service_failure_on_a_shortcut_is_not_retried_over_the_link() {
     for (reason, started) in [(Reason::BadResponse, true), (Reason::ServiceUnreachable, false)] {
         let (mut c, tunnel) = cluster();
-        let shortcut = shortcut(&mut c, 0);
+        let shortcut = shortcut(&mut c, 1);
         let client = c.ask(0, 0, GET);
         let (stream, _) = c.called(shortcut);
         c.say(shortcut, stream, rpc::StreamEvent::Reset(rpc::Reset { reason, started }));
@@ -437,7 +446,7 @@ fn service_failure_on_a_shortcut_is_not_retried_over_the_link() {
 #[test]
 fn operator_disconnect_closes_a_draining_shortcut() {
     let (mut c, _) = cluster();
-    let shortcut = shortcut(&mut c, 0);
+    let shortcut = shortcut(&mut c, 1);
     let client = c.ask(0, 0, POST);
     c.agents[shortcut].1.tell(&mut c.nodes[0], rpc::Input::Drain);
     c.nodes[0].write_to(
@@ -448,126 +457,25 @@ fn operator_disconnect_closes_a_draining_shortcut() {
 }
 
 #[test]
-fn spliced_shortcut_closes_when_the_owning_node_is_declared_dead_but_not_the_entry_node() {
-    let (mut c, _) = cluster();
-    shortcut(&mut c, 1);
-    let client = c.ask(0, 0, GET);
-    let other = c.agent(2, 0, "a");
-    c.blocked.insert(0);
-    c.know(0, |peers| drop(peers.remove(&instance_id(1))));
-    answers(&mut c, other, client);
-    c.know(1, |peers| drop(peers.remove(&instance_id(0))));
-    assert_eq!(splices(&c), 1, "the entry node may only have stalled");
-}
-
-#[test]
-fn splice_forwards_no_agent_bytes_until_the_entry_node_accepts() {
-    for answer in ["", "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"] {
-        let (mut c, _) = cluster();
-        c.blocked.insert(0);
-        let agent = handshake(&mut c, 1, Port::Upstream, SPLICE, "GET /early HTTP/1.1\r\n\r\n");
-        let onward = c.links[0][0];
-        if !answer.is_empty() {
-            c.receive(onward, answer.as_bytes());
-        }
-        c.pass(Limits::default().handshake_timeout + Limits::default().linger_timeout);
-        let text = c.text(onward);
-        assert!(text.contains("x-pico-agent: 192.0.2.7:5") && !text.contains("early"), "{text}");
-        assert!([agent, onward.1].iter().all(|at| c.nodes[1].closed.contains(at)));
-    }
-}
-
-#[test]
-fn entry_node_requires_a_token_for_a_spliced_shortcut() {
-    let (mut c, tunnel) = cluster_with(0, |config| config.token_ports = vec![Port::Upstream]);
-    let shortcut = shortcut(&mut c, 1);
-    assert!(c.agents[shortcut].1.closed.is_some());
-    serves(&mut c, tunnel);
-}
-
-#[test]
-fn splice_is_refused_for_an_unknown_endpoint_and_on_the_gossip_port() {
-    let mut c = Cluster::with(&[1, 1], offer_early);
-    let at = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
-    assert!(c.nodes[1].closed.contains(&at));
-    c.agent(1, 0, "a");
-    let at = handshake(&mut c, 1, Port::Gossip, SPLICE, "");
-    assert_eq!((status(&mut c, (1, at)), c.dials), (404, 0));
-}
-
-#[test]
-fn splice_applies_backpressure_and_closes_when_idle() {
-    let (mut c, _) = cluster();
-    let agent = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
-    let (_, onward) = c.links[0][0];
-    c.blocked.insert(0);
-    let holder = &mut c.nodes[1];
-    for (from, to) in [(agent, onward), (onward, agent)] {
-        holder.bytes(to);
-        holder.stall(to);
-        let mut sent = Vec::new();
-        while holder.has_capacity(from) {
-            assert!(sent.len() < Limits::default().outbox_bytes);
-            let piece = pico_laws::choices::keyed(1, sent.len() as u64, 5_000);
-            holder.receive(from, &piece);
-            sent.extend(piece);
-        }
-        holder.take(to, usize::MAX);
-        assert!(holder.has_capacity(from) && holder.bytes(to) == sent);
-    }
-    c.pass(Duration::from_secs(239));
-    assert_eq!(splices(&c), 1);
-    c.pass(Duration::from_secs(1));
-    assert!([agent, onward].iter().all(|at| c.nodes[1].closed.contains(at)));
-}
-
-#[test]
-fn draining_node_waits_for_its_spliced_shortcuts() {
-    let (mut c, _) = cluster();
-    let shortcut = shortcut(&mut c, 1);
-    let client = c.ask(0, 0, POST);
-    c.nodes[1].drain();
-    // The node waits for its agent to move until 90% of the grace period has passed.
-    (0..54).for_each(|_| c.pass(Duration::from_secs(1)));
-    let late = c.ask(2, 0, POST);
-    c.await_reconnect();
-    assert_eq!(status(&mut c, late), 503, "the draining node accepts no new links");
-    answers(&mut c, shortcut, client);
-    c.nodes[1].lose(c.agents[shortcut].1.at);
-    c.pass(Duration::from_secs(20));
-    assert!(c.nodes[1].is_done());
-}
-
-#[test]
-fn agent_is_asked_to_close_a_spliced_shortcut_whose_keys_are_expiring() {
-    let (mut c, tunnel) = cluster();
-    let (worker, conn) = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
-    c.nodes[1].input(worker, Input::Expiring { conn });
-    c.settle();
-    assert_eq!(c.agents[tunnel].1.offers, [(instance_id(0), false)]);
-}
-
-#[test]
 fn a_shortcut_is_on_standby_unless_its_agent_has_a_password() {
-    for (node, protection) in [(0, "yield"), (1, "yield"), (0, "password"), (1, "password")] {
+    for protection in ["yield", "password"] {
         let (mut c, _) = cluster();
-        let mut open = |node: usize, headers: &[(&str, &str)]| {
+        let mut open = |headers: &[(&str, &str)]| {
             let (target, headers) = ("/pico/v1/listener/a", headers.iter().copied());
-            let agent = Agent::open(&mut c.nodes[node], 1, Port::Upstream, target, headers);
-            c.agents.push((node, agent));
+            let agent = Agent::open(&mut c.nodes[0], 1, Port::Upstream, target, headers);
+            c.agents.push((0, agent));
             c.settle();
             c.agents.len() - 1
         };
-        let shortcut =
-            open(node, &[("X-Pico-Shortcut", SPLICE), ("X-Pico-Protection", protection)]);
-        let protected = open(0, &[("X-Pico-Protection", "password")]);
+        let shortcut = open(&[("X-Pico-Shortcut", DIRECT), ("X-Pico-Protection", protection)]);
+        let protected = open(&[("X-Pico-Protection", "password")]);
         c.asks(32, GET);
-        assert_eq!(c.idle(shortcut), protection == "yield", "{node} {protection}");
+        assert_eq!(c.idle(shortcut), protection == "yield", "{protection}");
         c.agents[shortcut].1.called.clear();
         let (_, protected) = c.agents.remove(protected);
         c.nodes[0].lose(protected.at);
         c.settle();
         c.asks(1, GET);
-        assert!(!c.idle(shortcut), "{node} {protection}");
+        assert!(!c.idle(shortcut), "{protection}");
     }
 }

@@ -31,7 +31,6 @@ use crate::node::connections::admit::{Admission, AdmittedRegistration};
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
 use crate::node::message::{AgentDeclaration, CallId};
-use crate::node::model::status::ShortcutKind;
 use crate::node::model::status::entries::{TunnelEntry, TunnelHealth};
 use crate::protocols::http1::server as http1;
 use crate::protocols::protection::{AccessReport, Protection, Restriction};
@@ -54,8 +53,6 @@ pub(in crate::node) struct AgentConnection {
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
-    /// How the agent reaches this node, which matters only if the tunnel is a shortcut.
-    pub(in crate::node) shortcut_kind: ShortcutKind,
     seed: Seed,
     admission: Admission,
 }
@@ -87,7 +84,6 @@ impl AgentConnection {
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
-            shortcut_kind: ShortcutKind::Direct,
             seed,
             admission,
         }
@@ -207,11 +203,6 @@ impl AgentConnection {
         self.registration.as_ref()?.bypassed_node
     }
 
-    /// Returns the node that relays this tunnel's bytes, if any.
-    pub(in crate::node) fn spliced_by(&self) -> Option<InstanceId> {
-        self.bypassed_node().filter(|_| self.shortcut_kind == ShortcutKind::Spliced)
-    }
-
     /// Returns whether the tunnel's token expires soon and has not been replaced.
     pub(in crate::node) fn expires_soon(&self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
@@ -256,7 +247,7 @@ impl AgentConnection {
             subject: registration.subject().into(),
             paused: registration.paused,
             health: TunnelHealth::default(),
-            shortcut: registration.bypassed_node.map(|_| self.shortcut_kind),
+            is_shortcut: registration.bypassed_node.is_some(),
             agent: registration.agent_identity.clone()?,
             age: now - registration.serving_since,
             rtt: registration.rtt,

@@ -168,30 +168,19 @@ impl ServerHandshake {
         self.http.handle(now, http1::Input::Drain);
     }
 
-    /// Sends the response that accepts the upgrade. Returns the bytes received after the request,
-    /// the unsent output, and whether the peer has sent FIN.
-    pub(super) fn into_raw(
-        mut self,
-        now: Instant,
-        answer: ResponseHead,
-    ) -> ((BytesMut, Outbox), bool) {
-        self.http.handle(now, http1::Input::Respond { head: answer, end: false });
-        let ended = self.http.has_received_fin();
-        (self.http.into_raw(), ended)
-    }
-
     /// Sends the response that accepts the upgrade, and returns the tunnel.
     pub(super) fn into_tunnel<T: Copy>(
-        self,
+        mut self,
         now: Instant,
         answer: ResponseHead,
         me: &rpc::Identity,
         seed: &Seed,
     ) -> tunnel::Machine<T> {
-        let limits = Arc::clone(&self.limits);
-        let ((ahead, outbox), ended) = self.into_raw(now, answer);
+        self.http.handle(now, http1::Input::Respond { head: answer, end: false });
+        let ended = self.http.has_received_fin();
+        let (ahead, outbox) = self.http.into_raw();
         let role = rpc::Role::Acceptor;
-        let mut tunnel = tunnel::Machine::new(now, role, me, seed, limits, outbox);
+        let mut tunnel = tunnel::Machine::new(now, role, me, seed, self.limits, outbox);
         if !ahead.is_empty() {
             tunnel.handle(now, tunnel::Input::Received(ahead));
         }

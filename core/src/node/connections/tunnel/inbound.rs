@@ -1,6 +1,5 @@
 //! Inbound links from other nodes. Their calls go to local tunnels and are never forwarded again.
 
-use super::agent::AgentConnection;
 use super::deferred_resets::{DeferredResets, Sender};
 use super::handshake::{self, ServerHandshake};
 use super::route_refusals::RouteRefusals;
@@ -18,7 +17,7 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::admin;
 use crate::node::connections::admit::{self, Admission, EntryChecks, PeerQuery};
 use crate::node::connections::connection::{Action, Connection, Role, ShutdownStep};
-use crate::node::connections::shortcuts::{self, AGENT_ADDRESS_HEADER};
+use crate::node::connections::shortcuts;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, to_string_lossy};
 use crate::protocols::http1::rules;
@@ -93,25 +92,6 @@ impl InboundLink {
         self.admission.is_query_limit_reached = limit_reached;
     }
 
-    /// Converts this connection into an agent connection. With `request`, the other node asks to
-    /// relay an agent's tunnel on it (a spliced shortcut).
-    pub(in crate::node) fn switch_to_agent(
-        &mut self,
-        request: &Request,
-    ) -> Option<AgentConnection> {
-        let now = self.clock.now();
-        let handshake = self.stage.take_handshake()?;
-        let header = request.head.fields.get(AGENT_ADDRESS_HEADER);
-        let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
-        let peer = peer.unwrap_or(self.peer);
-        let seed = self.seed.clone();
-        let Admission { config, snapshot, .. } = &self.admission;
-        let admission = Admission::new(self.admission.is_over_limit(), config, snapshot);
-        let mut agent = AgentConnection::new(now, peer, seed, admission);
-        agent.take_over_splice(now, handshake, request);
-        Some(agent)
-    }
-
     /// Processes the events of the handshake.
     fn poll_handshake(&mut self, now: Instant) {
         while let Stage::Opening(handshake) = &mut self.stage {
@@ -142,9 +122,6 @@ impl InboundLink {
                     self.actions.push_back(Action::LimitReached(ResourceLimit::PeerQueries, None));
                 }
                 self.refuse(now, reason);
-            }
-            None if shortcuts::is_splice(&self.admission.config, &request.head.fields) => {
-                self.actions.push_back(shortcuts::Action::AcceptSplice(Box::new(request)).into());
             }
             None => match self.admission.accept_link_upgrade(&request) {
                 Ok(answer) => self.accept_link(now, &request.head.fields, answer),

@@ -1,6 +1,5 @@
 //! The entries in the lists of the status API. A new column is a new field.
 
-use super::ShortcutKind;
 use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
@@ -95,9 +94,8 @@ pub struct TunnelEntry {
     pub paused: bool,
     /// The tunnel's health, which the control plane contributes.
     pub health: TunnelHealth,
-    /// Whether the tunnel is a direct or spliced shortcut (`spec/shortcuts.md`), or `None` for a
-    /// regular tunnel.
-    pub shortcut: Option<ShortcutKind>,
+    /// Whether the tunnel is a shortcut (`spec/shortcuts.md`).
+    pub is_shortcut: bool,
     /// The identity that the agent sent in its hello.
     pub agent: Identity,
     /// How long the tunnel has been serving.

@@ -9,7 +9,6 @@ mod renderer;
 pub(crate) mod report;
 pub(crate) mod route;
 
-pub(crate) use crate::interface::log_event::ShortcutKind;
 pub(crate) use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
 pub(in crate::node) use paging::listing;
 pub use paging::{Listing, Paging};

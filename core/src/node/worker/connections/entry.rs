@@ -10,7 +10,6 @@ use crate::node::connections::client::{
     http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection,
 };
 use crate::node::connections::connection::{Connection, Role};
-use crate::node::connections::shortcuts::splice::SpliceHalf;
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::connections::tunnel::inbound::InboundLink;
 use crate::node::connections::tunnel::outbound::OutboundLink;
@@ -34,8 +33,6 @@ pub(in crate::node::worker) enum Kind {
     Outbound(Box<OutboundLink>),
     /// A connection from another node to this node.
     Inbound(Box<InboundLink>),
-    /// One of the two connections of a spliced shortcut.
-    Splice(Box<SpliceHalf>),
 }
 
 /// A connection together with the worker's bookkeeping for it.
@@ -115,7 +112,6 @@ impl Entry {
             Kind::Admin(admin) => &**admin,
             Kind::Outbound(link) => &**link,
             Kind::Inbound(link) => &**link,
-            Kind::Splice(half) => &**half,
         }
     }
 
@@ -129,7 +125,6 @@ impl Entry {
             Kind::Admin(admin) => &mut **admin,
             Kind::Outbound(link) => &mut **link,
             Kind::Inbound(link) => &mut **link,
-            Kind::Splice(half) => &mut **half,
         }
     }
 

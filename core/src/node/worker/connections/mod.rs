@@ -219,8 +219,7 @@ impl Connections {
         self.dirty_clients.len()
     }
 
-    /// Returns the number of connections that can start calls: clients, links from other nodes, and
-    /// agent tunnels relayed for other nodes (splices).
+    /// Returns the number of connections that can start calls: clients, and links from other nodes.
     pub(super) const fn caller_count(&self) -> usize {
         self.caller_count
     }
@@ -277,7 +276,7 @@ impl Connections {
 
     const fn role_count(&mut self, role: Option<Role>) -> Option<&mut usize> {
         match role {
-            Some(Role::Client | Role::InboundLink | Role::Splice) => Some(&mut self.caller_count),
+            Some(Role::Client | Role::InboundLink) => Some(&mut self.caller_count),
             Some(Role::PeerQuery) => Some(&mut self.peer_query_count),
             Some(Role::Agent | Role::Operator | Role::Peer | Role::OutboundLink) | None => None,
         }

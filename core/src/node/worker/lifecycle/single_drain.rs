@@ -58,10 +58,6 @@ pub(super) fn notify(entry: &mut Entry, now: Instant, step: ShutdownStep) {
     match (step, &mut entry.kind) {
         // Few connections are then idle when the ports close, so few race with a new request.
         (ShutdownStep::Announce, Kind::Http1(_)) => entry.connection_mut().request_reconnect(now),
-        // The owning node waits for the splice, and may have a tunnel through a splice of this node.
-        (ShutdownStep::Announce, Kind::Agent(agent)) if agent.spliced_by().is_some() => {
-            entry.connection_mut().drain(now, step);
-        }
         (ShutdownStep::Announce, _) | (ShutdownStep::FinishCalls, Kind::Agent(_)) => {}
         (ShutdownStep::CloseTunnels, Kind::Agent(_)) => {
             // After DRAIN, every version of the agent redials within a second. Without it, the

@@ -31,9 +31,6 @@ impl Survey {
             let role = entry.connection().role();
             if matches!(role, Role::Client | Role::InboundLink) {
                 survey.add_connection(now, entry);
-            } else if role == Role::Splice {
-                // Only the entry node sees the calls, and it closes the splice after the last one.
-                survey.add_request(Duration::MAX);
             }
         }
         if has_unsent_bodies {

@@ -17,8 +17,8 @@ pub(in crate::node::worker) enum Count {
     DroppedOverQuota(Role),
     /// A connection to another node was dialed.
     Dialed,
-    /// A connection with this role has become an agent's, and now counts under the upstream port.
-    BecameAgent(Role),
+    /// A connection to the proxy port has become an agent's, and now counts under the upstream port.
+    ClientBecameAgent,
     Closed(Role),
     TunnelOpened,
     LinkOpened,
@@ -48,8 +48,8 @@ impl Counters {
                 self.refused.add(Reason::QuotaExceeded, 1);
             }
             Count::Dialed => self.ports.link.count_opened(),
-            Count::BecameAgent(role) => {
-                self.port(role).count_closed();
+            Count::ClientBecameAgent => {
+                self.ports.proxy.count_closed();
                 self.ports.upstream.open += 1;
             }
             Count::Closed(role) => self.port(role).count_closed(),
@@ -89,7 +89,7 @@ impl Counters {
             Role::Agent => &mut self.ports.upstream,
             Role::Operator => &mut self.ports.admin,
             Role::Peer | Role::InboundLink | Role::PeerQuery => &mut self.ports.gossip,
-            Role::OutboundLink | Role::Splice => &mut self.ports.link,
+            Role::OutboundLink => &mut self.ports.link,
         }
     }
 }

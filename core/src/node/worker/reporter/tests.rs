@@ -41,7 +41,7 @@ fn only_broken_tunnels_count_as_lost_and_only_while_the_losses_last() {
 fn agent_on_the_proxy_port_counts_as_open_under_the_upstream_port() {
     let mut reporter = Reporter::default();
     reporter.count(Count::Accepted(Port::Proxy));
-    reporter.count(Count::BecameAgent(Role::Client));
+    reporter.count(Count::ClientBecameAgent);
     let ports = &reporter.counters().ports;
     assert_eq!([ports.proxy.accepted, ports.proxy.open, ports.upstream.open], [1, 0, 1]);
     reporter.count(Count::Closed(Role::Agent));

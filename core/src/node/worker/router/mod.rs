@@ -29,8 +29,8 @@ use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
-    EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, NodeDistances, PeerHealth,
-    Peers, Protocol, RouteKey, Routes, Target,
+    EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, NodeDistances, Peers, Protocol,
+    RouteKey, Routes, Target,
 };
 use flow_moves::FlowMoves;
 use health::{Health, WatchedChoice};
@@ -366,11 +366,6 @@ impl Router {
     pub(super) fn local_tunnel_count(&self, endpoint: &RouteKey) -> usize {
         let upstreams = self.routes.upstreams(endpoint).iter();
         upstreams.filter(|upstream| !upstream.place.is_remote()).count()
-    }
-
-    /// Returns `true` if nothing suggests that a new connection to `node` would fail.
-    pub(super) fn can_dial(&self, now: Instant, node: InstanceId) -> bool {
-        self.nodes.peer_health(node, now) == Some(PeerHealth::Alive)
     }
 
     pub(super) fn has_silent_link(&self, node: InstanceId) -> bool {

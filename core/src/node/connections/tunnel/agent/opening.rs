@@ -1,12 +1,8 @@
 //! An agent's opening handshake: admission, token verification, quotas and registration.
 
-use super::{
-    AgentConnection, PendingCheck, Registration, ReportedState, ServerHandshake, ShortcutKind,
-    Stage,
-};
+use super::{AgentConnection, PendingCheck, Registration, ReportedState, Stage};
 use crate::access::auth::Token;
 use crate::access::quotas::{Limit, Owner};
-use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -16,12 +12,10 @@ use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::AdmittedRegistration;
 use crate::node::connections::check::Check;
 use crate::node::connections::connection::Action;
-use crate::node::connections::shortcuts;
 use crate::node::connections::tunnel::agent_distance::DistanceMeter;
 use crate::node::connections::tunnel::handshake;
 use crate::node::connections::tunnel::silence::SilenceDetector;
 use crate::node::model::access::Lease;
-use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
 use crate::protocols::protection::REMOTE_AGENT_MESSAGE;
 use crate::protocols::{rpc, tcp};
@@ -147,12 +141,6 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: AdmittedRegistration) {
-        if admitted
-            .shortcut
-            .is_some_and(|shortcut| shortcut.entry_node != self.admission.config.instance_id)
-        {
-            return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
-        }
         let AdmittedRegistration { key, response, token, shortcut, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         if key.protocol != Protocol::Http {
@@ -182,34 +170,6 @@ impl AgentConnection {
             origin,
             close_cause: None,
         }));
-    }
-
-    /// Accepts the agent's handshake and releases the socket, so that this node can relay its raw
-    /// bytes to another node (a splice).
-    ///
-    /// Returns the agent's address, the bytes received after the handshake, and the unsent output.
-    /// Returns `None` if the agent has already closed its side.
-    pub(in crate::node) fn switch_to_raw(
-        &mut self,
-        now: Instant,
-        answer: ResponseHead,
-    ) -> Option<(SocketAddr, BytesMut, Outbox)> {
-        let ((early, outbox), ended) = self.stage.take_handshake()?.into_raw(now, answer);
-        (!ended).then_some((self.peer, early, outbox))
-    }
-
-    /// Continues a handshake that started on the gossip port. With `request`, another node asks to
-    /// relay an agent's tunnel to this node (a spliced shortcut).
-    pub(in crate::node::connections::tunnel) fn take_over_splice(
-        &mut self,
-        now: Instant,
-        handshake: ServerHandshake,
-        request: &http1::Request,
-    ) {
-        self.stage = Stage::Opening(handshake);
-        self.shortcut_kind = ShortcutKind::Spliced;
-        self.on_request(now, request);
-        self.poll_handshake(now);
     }
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
