@@ -1,5 +1,6 @@
 "use strict";
-// The charts above the timeline, which share its time axis. The timeline's script calls `drawCharts`.
+// The charts above the timeline, which share its time axis. The timeline's script calls
+// `drawCharts`.
 const FAILED = new Set(["error", "cut", "wrong", "open"]);
 const BAR = 6,
   FAILURES = { top: 18, height: 44 },
@@ -9,8 +10,8 @@ function drawCharts(width, scale) {
   const chart = document.getElementById("chart"),
     pen = chart.getContext("2d");
   const height = LATENCY.top + LATENCY.height + 10;
-  chart.style.width = width + 2 + "px";
-  chart.style.height = height + 2 + "px";
+  chart.style.width = `${width + 2}px`;
+  chart.style.height = `${height + 2}px`;
   chart.width = width * scale;
   chart.height = height * scale;
   pen.setTransform(scale, 0, 0, scale, 0, 0);

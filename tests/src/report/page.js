@@ -77,7 +77,7 @@ function middle(lane) {
   return lanes[lane].top + lanes[lane].height / 2;
 }
 function seconds(at, digits = 3) {
-  return at.toFixed(digits) + " s";
+  return `${at.toFixed(digits)} s`;
 }
 
 function readColours() {
@@ -95,7 +95,7 @@ function readColours() {
     "mark",
     ...Object.keys(CLASSES),
   ]) {
-    colours[name] = style.getPropertyValue("--" + name).trim();
+    colours[name] = style.getPropertyValue(`--${name}`).trim();
   }
 }
 
@@ -103,7 +103,7 @@ function draw() {
   const scale = window.devicePixelRatio || 1,
     w = width(),
     h = bottom + 6;
-  canvas.style.height = h + "px";
+  canvas.style.height = `${h}px`;
   canvas.width = w * scale;
   canvas.height = h * scale;
   pen.setTransform(scale, 0, 0, scale, 0, 0);
@@ -120,7 +120,7 @@ function draw() {
   drawFaults(w);
   drawLives(w);
   drawBars(w);
-  drawArrows(w);
+  drawArrows();
   drawNotes(w);
   drawBroken(h);
   pen.restore();
@@ -148,7 +148,7 @@ function drawLanes(w, h) {
     pen.moveTo(px, TOP - 6);
     pen.lineTo(px, h);
     pen.stroke();
-    pen.fillText(at.toFixed(digits) + " s", px, 11);
+    pen.fillText(`${at.toFixed(digits)} s`, px, 11);
   }
   pen.textAlign = "left";
 }
@@ -198,8 +198,8 @@ function drawLives(w) {
       gone = life.ended ?? Infinity;
       if (role === "client") continue;
       const name = life.name;
-      if (life.born > 0) mark(lane, life.born, "▲", name + " restarts");
-      if (life.told !== null) mark(lane, life.told, "◇", name + " begins shutting down");
+      if (life.born > 0) mark(lane, life.born, "▲", `${name} restarts`);
+      if (life.told !== null) mark(lane, life.told, "◇", `${name} begins shutting down`);
       if (life.ended !== null) {
         const how = life.told === null ? " dies" : " exits";
         mark(lane, life.ended, "✕", name + how);
@@ -226,7 +226,7 @@ function mark(lane, at, sign, what) {
   pen.fillText(sign, px, y);
   pen.font = "11px system-ui, sans-serif";
   pen.textAlign = "left";
-  hits.push({ x: px - 7, y: y - 8, w: 14, h: 16, tip: seconds(at) + "  " + what });
+  hits.push({ x: px - 7, y: y - 8, w: 14, h: 16, tip: `${seconds(at)}  ${what}` });
 }
 
 function drawBars(w) {
@@ -268,7 +268,7 @@ function firstAfter(at) {
   return low;
 }
 
-function drawArrows(w) {
+function drawArrows() {
   $("shown").textContent = "";
   if (!$("arrows").checked) return;
   const some = shown.size < requests.length ? new Set([...shown].map((it) => it.id)) : null;
@@ -486,8 +486,8 @@ function listen() {
     tip.hidden = !hit;
     if (!hit) return;
     tip.textContent = hit.tip;
-    tip.style.left = Math.min(px + 12, width() - tip.offsetWidth - 4) + "px";
-    tip.style.top = Math.min(py + 14, bottom - tip.offsetHeight) + "px";
+    tip.style.left = `${Math.min(px + 12, width() - tip.offsetWidth - 4)}px`;
+    tip.style.top = `${Math.min(py + 14, bottom - tip.offsetHeight)}px`;
   };
   canvas.onpointerup = (event) => {
     canvas.classList.remove("moving");

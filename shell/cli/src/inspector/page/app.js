@@ -1,6 +1,6 @@
 // Keeps the list and the selected request up to date, and handles the user's actions.
 
-import { bytes as size, plural, sentence } from "/format.js";
+import { plural, sentence, bytes as size } from "/format.js";
 import { detailView, el, indentJson, rowView } from "/view.js";
 
 const $ = (selector) => document.querySelector(selector);
@@ -43,7 +43,8 @@ async function api(path, options) {
 // Loads the list, then waits until anything changes, for as long as the page is open.
 async function follow() {
   for (;;) {
-    const { signal } = (state.wake = new AbortController());
+    state.wake = new AbortController();
+    const { signal } = state.wake;
     try {
       const filters = [...new FormData($("#filters"))].filter(([, value]) => value);
       const query = new URLSearchParams([...filters, ["limit", state.limit]]);
@@ -189,11 +190,16 @@ function showMessage(text) {
 function showSelected(keepScroll) {
   const focused = $("#detail :focus")?.id;
   const scrolled = $("#panel pre")?.scrollTop;
-  const [old, parts] = [[...$("#detail").children], detailView(state.shown, state.view)];
+  const old = [...$("#detail").children];
+  const parts = detailView(state.shown, state.view);
   // While a stream grows, keep the unchanged parts, so that their buttons remain clickable.
-  if (old.length !== parts.length) $("#detail").replaceChildren(...parts);
-  else
-    old.forEach((node, index) => node.isEqualNode(parts[index]) || node.replaceWith(parts[index]));
+  if (old.length === parts.length) {
+    for (const [index, node] of old.entries()) {
+      if (!node.isEqualNode(parts[index])) node.replaceWith(parts[index]);
+    }
+  } else {
+    $("#detail").replaceChildren(...parts);
+  }
   if (keepScroll) $("#panel pre")?.scrollTo(0, scrolled);
   if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
 }

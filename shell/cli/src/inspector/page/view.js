@@ -1,6 +1,6 @@
 // Builds the elements that show a request. Captured content only ever becomes a text node.
 
-import { bytes as size, duration, millis, sentence, timeOfDay } from "/format.js";
+import { duration, millis, sentence, bytes as size, timeOfDay } from "/format.js";
 
 // How much of a body is shown before the user asks for all of it.
 const PREVIEW_CHARS = 50_000;

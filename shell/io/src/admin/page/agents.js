@@ -17,7 +17,7 @@ import {
   table,
 } from "./components.js";
 import { h } from "./dom.js";
-import { NONE, count, dateAndTime, plural, sentence } from "./format.js";
+import { count, dateAndTime, NONE, plural, sentence } from "./format.js";
 import { href } from "./router.js";
 
 export const AGENT_COLUMNS = [

@@ -17,7 +17,7 @@ let clockOffset = 0;
 /** The node requires a token, or has rejected the stored one. */
 export class Unauthorized extends Error {}
 
-/** The node refuses a change until the user accepts the `access_changes` and `warnings` in `body`. */
+/** A change is refused until the user accepts the `access_changes` and `warnings` in `body`. */
 export class ConfirmationRequired extends Error {
   /** `confirm` repeats the request, and returns its response body. */
   constructor(body, confirm) {
@@ -78,11 +78,16 @@ export async function send(method, target, fields, condition = {}) {
 /** The condition that an object is still the version that the page shows. */
 export const ifUnchanged = ({ etag }) => ({ "if-match": `"${etag}"` });
 
-/** Replaces `current`, or creates the object if that is null. Fails instead of overwriting another version. */
+/**
+ * Replaces `current`, or creates the object if that is null. Fails instead of overwriting another
+ * version.
+ */
 export const save = (target, current, fields) =>
   send("PUT", target, fields, current ? ifUnchanged(current) : { "if-none-match": "*" });
 
-/** Deletes `current`. Fails instead of deleting another version, or another object with its name. */
+/**
+ * Deletes `current`. Fails instead of deleting another version, or another object with its name.
+ */
 export const remove = (target, current) => send("DELETE", target, undefined, ifUnchanged(current));
 
 /** Fetches JSON, as `fetchFromNode` describes. */

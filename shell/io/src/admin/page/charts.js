@@ -2,7 +2,7 @@
 
 import { tone } from "./components.js";
 import { h, patch, svg } from "./dom.js";
-import { dateAndTime, duration, millis, perSecond, percent, timeOfDay, words } from "./format.js";
+import { dateAndTime, duration, millis, percent, perSecond, timeOfDay, words } from "./format.js";
 
 const HEIGHT = 100;
 const POINTS_MIN = 12;
@@ -152,7 +152,7 @@ export function watchCharts(root) {
   const select = (at) => {
     if (at === cursor) return;
     cursor = at;
-    root.querySelectorAll(".chart").forEach((figure) => patch(figure, figure.redraw()));
+    for (const figure of root.querySelectorAll(".chart")) patch(figure, figure.redraw());
   };
   const within = (plot, at) => Math.max(0, Math.min(Number(plot.dataset.last), at));
   const point = ({ target, clientX }) => {

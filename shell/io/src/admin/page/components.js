@@ -2,7 +2,7 @@
 
 import { now } from "./api.js";
 import { h } from "./dom.js";
-import { NONE, count, dateAndTime, duration, words } from "./format.js";
+import { count, dateAndTime, duration, NONE, words } from "./format.js";
 import { currentRoute, href, hrefWith } from "./router.js";
 
 // The color of each state and event. All others are neutral.
@@ -171,7 +171,9 @@ function columnHeader({ label, kind, sort }, sorting) {
   return h("th", { ...attributes, "aria-sort": order }, h("a", { href: link }, label));
 }
 
-/** The footer of a paged list. `links` maps a label to the parameters that it changes, or to false. */
+/**
+ * The footer of a paged list. `links` maps a label to the parameters that it changes, or to false.
+ */
 export function pager(summary, links) {
   const link = ([label, changes]) => changes && h("a", { href: hrefWith(changes) }, label);
   return (

@@ -1,6 +1,6 @@
 // The dialogs that change objects. They are outside the view, so a refresh does not disturb them.
 
-import { ConfirmationRequired, Unauthorized, identity } from "./api.js";
+import { ConfirmationRequired, identity, Unauthorized } from "./api.js";
 import { detail } from "./components.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
@@ -14,7 +14,10 @@ export const canChange = () => ["full", "manage"].includes(identity.scope);
 export const createButton = (label, onclick) =>
   canChange() && button(label, onclick, { class: "primary" });
 
-/** Adds a column of buttons, unless the token is read-only. `actions` maps labels to functions of a row. */
+/**
+ * Adds a column of buttons, unless the token is read-only. `actions` maps labels to functions of a
+ * row.
+ */
 export function withActions(columns, nameOf, actions) {
   const cell = (row) =>
     Object.entries(actions).map(([label, act]) =>
@@ -50,7 +53,10 @@ export const choiceField = (label, name, options, current) =>
     ),
   );
 
-/** Returns the items in a text, or undefined if there are none, because the API rejects an empty list. */
+/**
+ * Returns the items in a text, or undefined if there are none, because the API rejects an empty
+ * list.
+ */
 export function splitItems(text, separator = /[\s,]+/) {
   const items = text.split(separator).filter((item) => item.trim());
   return items.length > 0 ? items : undefined;

@@ -47,7 +47,8 @@ export function patch(target, source) {
 }
 
 function patchElement(old, element) {
-  // A field is overwritten only when the view changes its value, and never while it is being edited.
+  // A field is overwritten only when the view changes its value, and never while it is being
+  // edited.
   const isReset = old instanceof HTMLInputElement && old.defaultValue !== element.defaultValue;
   const { value } = element;
   for (const name of old.getAttributeNames()) {

@@ -1,4 +1,5 @@
-// The page of one endpoint: its state, traffic, availability, agents, clients, failures and history.
+// The page of one endpoint: its state, traffic, availability, agents, clients, failures and
+// history.
 
 import { AGENT_COLUMNS, ENTRY_COLUMNS } from "./agents.js";
 import { SLOW } from "./api.js";
@@ -18,8 +19,8 @@ import {
 } from "./components.js";
 import { h } from "./dom.js";
 import { accessText, finding, offlineCause, publicLink } from "./endpoints.js";
-import { NONE, bytes, count, percent, plural, words } from "./format.js";
-import { FAILURE_COLUMNS, diagnosis } from "./requests.js";
+import { bytes, count, NONE, percent, plural, words } from "./format.js";
+import { diagnosis, FAILURE_COLUMNS } from "./requests.js";
 
 const PERIODS = [
   ["", "Last 24 hours"],

@@ -20,13 +20,13 @@ import {
 } from "./components.js";
 import { h } from "./dom.js";
 import {
-  NONE,
   bytes,
   capitalized,
   count,
   millis,
-  perSecond,
+  NONE,
   percent,
+  perSecond,
   plural,
   sentence,
   words,

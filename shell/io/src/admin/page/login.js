@@ -1,6 +1,6 @@
 // The form that asks for an admin token.
 
-import { Unauthorized, request, storeToken, storedToken } from "./api.js";
+import { request, storedToken, storeToken, Unauthorized } from "./api.js";
 import { byId } from "./dom.js";
 
 const IS_TENANT_API = location.pathname.endsWith("/pico/v1/api/");

@@ -1,7 +1,7 @@
 // Shows the view that the URL selects, and keeps it up to date.
 
 import { agentsView, refusalsView } from "./agents.js";
-import { Loader, SLOW, Unauthorized, identity, storedToken } from "./api.js";
+import { identity, Loader, SLOW, storedToken, Unauthorized } from "./api.js";
 import { watchCharts } from "./charts.js";
 import { empty, heading } from "./components.js";
 import { byId, h, patch } from "./dom.js";
@@ -11,13 +11,13 @@ import { endpointsView, offlineView } from "./endpoints.js";
 import { sentence, timeOfDay, words } from "./format.js";
 import { isSigningIn, showAudience, showLogin, watchLogin } from "./login.js";
 import { auditView } from "./manage.js";
-import { nodeView, nodesView } from "./nodes.js";
+import { nodesView, nodeView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { portsView } from "./ports.js";
-import { requestView, requestsView } from "./requests.js";
+import { requestsView, requestView } from "./requests.js";
 import { currentRoute, href, hrefWith } from "./router.js";
 import { rulesView } from "./rules.js";
-import { tenantView, tenantsView } from "./tenants.js";
+import { tenantsView, tenantView } from "./tenants.js";
 import { watchTheme } from "./theme.js";
 import { usageView } from "./usage.js";
 

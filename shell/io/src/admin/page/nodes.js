@@ -15,7 +15,7 @@ import {
   table,
 } from "./components.js";
 import { h } from "./dom.js";
-import { NONE, count, duration, millis, plural, words } from "./format.js";
+import { count, duration, millis, NONE, plural, words } from "./format.js";
 
 const readiness = ({ ready, draining }) => (draining ? "draining" : ready ? "ready" : "not_ready");
 

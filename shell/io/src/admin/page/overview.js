@@ -1,11 +1,11 @@
 // The start page: the cluster's health, its traffic, and what needs attention.
 
-import { SLOW, identity } from "./api.js";
+import { identity, SLOW } from "./api.js";
 import { problemColor, problemList } from "./attention.js";
 import { trafficCharts } from "./charts.js";
 import { badge, card, empty, endpointLink, heading, soft, tile } from "./components.js";
 import { h } from "./dom.js";
-import { NONE, bytes, count, millis, perSecond, plural } from "./format.js";
+import { bytes, count, millis, NONE, perSecond, plural } from "./format.js";
 import { href } from "./router.js";
 
 const RANKED = 5;

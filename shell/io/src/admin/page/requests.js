@@ -14,7 +14,7 @@ import {
   tone,
 } from "./components.js";
 import { h } from "./dom.js";
-import { NONE, bytes, dateAndTime, millis, sentence } from "./format.js";
+import { bytes, dateAndTime, millis, NONE, sentence } from "./format.js";
 import { href } from "./router.js";
 
 // A UDP flow has a method and a status only inside the tunnel.

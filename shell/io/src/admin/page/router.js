@@ -1,6 +1,8 @@
 // The fragment of the URL holds the whole state of the page: #/section/name?parameters
 
-/** Builds a query string without the empty parameters. The status API does not read `+` as a space. */
+/**
+ * Builds a query string without the empty parameters. The status API does not read `+` as a space.
+ */
 export function queryString(parameters) {
   const pairs = Object.entries(parameters).filter(([, value]) => value);
   // The cursors of the tunnel list contain colons, and are not percent-decoded.
