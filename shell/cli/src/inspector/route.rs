@@ -7,7 +7,7 @@ use http::StatusCode;
 use percent_encoding::percent_decode;
 use pico_core::head::RequestHead;
 use pico_core::internal::admin::Parameters;
-use pico_io::admin::{BASE_STYLE, FORMAT_SCRIPT};
+use pico_io::admin::{BASE_STYLE, DOM_SCRIPT, FORMAT_SCRIPT};
 
 /// What a request asks for.
 #[derive(Debug)]
@@ -166,10 +166,11 @@ const KEY_MESSAGE: &str =
 const CROSS_SITE_MESSAGE: &str = "the inspector does not accept requests from other sites";
 
 /// The path, content type and parts of each file of the page.
-const STATIC_FILES: [(&str, &str, &[&str]); 6] = [
+const STATIC_FILES: [(&str, &str, &[&str]); 7] = [
     ("/", "text/html; charset=utf-8", &[include_str!("page/index.html")]),
     ("/icon.svg", "image/svg+xml", &[include_str!("page/icon.svg")]),
     ("/app.js", "text/javascript; charset=utf-8", &[include_str!("page/app.js")]),
+    ("/dom.js", "text/javascript; charset=utf-8", &[DOM_SCRIPT]),
     ("/format.js", "text/javascript; charset=utf-8", &[FORMAT_SCRIPT]),
     ("/view.js", "text/javascript; charset=utf-8", &[include_str!("page/view.js")]),
     ("/style.css", "text/css; charset=utf-8", &[BASE_STYLE, include_str!("page/style.css")]),

@@ -5,7 +5,7 @@ pub(crate) mod metrics;
 mod page;
 pub mod receipt;
 
-pub use page::{BASE_STYLE, FORMAT_SCRIPT};
+pub use page::{BASE_STYLE, DOM_SCRIPT, FORMAT_SCRIPT};
 
 use bytes::Bytes;
 use pico_core::internal::admin::Renderer;

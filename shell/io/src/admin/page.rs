@@ -9,6 +9,9 @@ pub(super) const INDEX_HTML: &str = include_str!("page/index.html");
 /// The styles that the inspector shares with the dashboard.
 pub const BASE_STYLE: &str = include_str!("page/base.css");
 
+/// The JavaScript module that builds elements, which the inspector shares with the dashboard.
+pub const DOM_SCRIPT: &str = include_str!("page/dom.js");
+
 /// The JavaScript module for formatting, which the inspector shares with the dashboard.
 pub const FORMAT_SCRIPT: &str = include_str!("page/format.js");
 
@@ -18,7 +21,7 @@ pub(super) const STYLE: &str =
 /// The JavaScript modules, each after the modules that it imports. They are served as one module,
 /// so their top-level names must be unique and imports cannot be renamed.
 const MODULES: [&str; 24] = [
-    include_str!("page/dom.js"),
+    DOM_SCRIPT,
     FORMAT_SCRIPT,
     include_str!("page/router.js"),
     include_str!("page/api.js"),

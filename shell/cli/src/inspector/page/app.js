@@ -1,7 +1,8 @@
 // Keeps the list and the selected request up to date, and handles the user's actions.
 
+import { h } from "/dom.js";
 import { plural, sentence, bytes as size } from "/format.js";
-import { detailView, el, indentJson, rowView } from "/view.js";
+import { detailView, indentJson, rowView } from "/view.js";
 
 const $ = (selector) => document.querySelector(selector);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -97,7 +98,7 @@ function setStatus(text, tone) {
 function showList({ requests, total, bytes, missed, more }, isFiltered) {
   const select = $("[name=endpoint]");
   for (const { endpoint } of requests) {
-    if (!state.endpoints.has(endpoint)) select.append(el("option", { value: endpoint }, endpoint));
+    if (!state.endpoints.has(endpoint)) select.append(h("option", { value: endpoint }, endpoint));
     state.endpoints.add(endpoint);
   }
   if (select.hidden && state.endpoints.size > 1) {
@@ -107,7 +108,7 @@ function showList({ requests, total, bytes, missed, more }, isFiltered) {
   // Keep the link elements, so that an update loses neither the focus nor a click in progress.
   const rows = new Map();
   for (const request of requests) {
-    const row = state.rows.get(request.id) ?? { node: el("a", { href: `#${request.id}` }) };
+    const row = state.rows.get(request.id) ?? { node: h("a", { href: `#${request.id}` }) };
     if (row.version !== request.version)
       row.node.replaceChildren(...rowView(request, !select.hidden));
     rows.set(request.id, { node: row.node, version: request.version });
@@ -183,8 +184,8 @@ async function loadSelected(scrollToTop) {
 }
 
 function showMessage(text) {
-  const back = el("a", { href: "#", className: "back" }, "← All requests");
-  $("#detail").replaceChildren(el("div", { className: "empty" }, el("p", {}, text), back));
+  const back = h("a", { href: "#", class: "back" }, "← All requests");
+  $("#detail").replaceChildren(h("div", { class: "empty" }, h("p", {}, text), back));
 }
 
 function showSelected(keepScroll) {

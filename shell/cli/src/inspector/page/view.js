@@ -1,6 +1,7 @@
 // Builds the elements that show a request. Captured content only ever becomes a text node.
 
-import { duration, millis, sentence, bytes as size, timeOfDay } from "/format.js";
+import { empty, h, INVISIBLE, notice, soft, visible } from "/dom.js";
+import { duration, millis, sentence, bytes as size, timeOfDay, words } from "/format.js";
 
 // How much of a body is shown before the user asks for all of it.
 const PREVIEW_CHARS = 50_000;
@@ -8,33 +9,22 @@ const PREVIEW_BYTES = 2048;
 const PREVIEW_PARTS = 100;
 // How many placeholders and control characters in one text are highlighted, each by an element.
 const HIGHLIGHTS_MAX = 1000;
+// The placeholders, and the invisible characters other than tabs and line breaks.
+const SPECIAL = new RegExp(String.raw`(\[masked-\d+\]|(?![\t\n\r])${INVISIBLE.source})`, "gu");
 
-export function el(tag, properties, ...children) {
-  const node = Object.assign(document.createElement(tag), properties);
-  for (const child of children.flat(Infinity)) if (child) node.append(child);
-  return node;
-}
-
-const span = (className, ...children) => el("span", { className }, children);
-const button = (id, label, properties) => el("button", { id, ...properties }, label);
-const notice = (tone, text) => el("p", { className: `notice ${tone}` }, text);
+const span = (classes, ...children) => h("span", { class: classes }, children);
+const button = (id, label, attributes) => h("button", { id, ...attributes }, label);
 
 const micros = (us) => (us < 6e7 ? millis(us / 1000) : duration(us / 1e6));
 
 // Marks placeholders, and makes visible the control characters that could hide or reorder text.
 function text(content) {
-  const special =
-    /(\[masked-\d+\]|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069])/;
-  const visible = (piece) =>
-    piece.length > 1 ? piece : `\\u${piece.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  const pieces = content.split(special, 2 * HIGHLIGHTS_MAX);
-  if (pieces.length === 2 * HIGHLIGHTS_MAX)
-    return [content.replace(new RegExp(special, "g"), visible)];
+  const pieces = content.split(SPECIAL, 2 * HIGHLIGHTS_MAX);
+  if (pieces.length === 2 * HIGHLIGHTS_MAX) return new Text(content.replace(SPECIAL, visible));
   return pieces.map((piece, index) => {
-    if (index % 2 === 0) return piece;
-    if (piece.length > 1)
-      return el("span", { className: "masked", title: "Masked credential" }, piece);
-    return span("control", visible(piece));
+    if (index % 2 === 0) return new Text(piece);
+    if (piece.length === 1) return span("control", visible(piece));
+    return h("span", { class: "masked", title: "Masked credential" }, piece);
   });
 }
 
@@ -45,13 +35,10 @@ const GRPC_CODES = `OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_
 function statusBadge({ status, error, grpc_status }, reason) {
   if (status === null) return error ? span("badge bad", "Failed") : span("badge soft", "Waiting");
   const failed = status >= 500 || grpc_status > 0 || (error && status < 400 && status !== 101);
-  const tone = failed
-    ? "bad"
-    : status >= 400
-      ? "warn"
-      : status >= 300 || status < 200
-        ? "soft"
-        : "good";
+  let tone = "soft";
+  if (failed) tone = "bad";
+  else if (status >= 400) tone = "warn";
+  else if (status >= 200 && status < 300) tone = "good";
   return span(`badge ${tone}`, `${status}`, reason && text(` ${reason.slice(0, 40)}`));
 }
 
@@ -62,10 +49,10 @@ export function rowView(request, withEndpoint) {
     withEndpoint && request.endpoint,
     replay_of && `replay of #${replay_of}`,
     grpc_status > 0 && GRPC_CODES[grpc_status],
-    error?.code.replaceAll("_", " "),
+    error && words(error.code),
   ];
   return [
-    span("line mono", el("b", {}, method.slice(0, 16)), " ", text(target.slice(0, 300))),
+    span("line mono", h("b", {}, method.slice(0, 16)), " ", text(target.slice(0, 300))),
     statusBadge(request),
     span("facts soft", facts.filter(Boolean).join(" · ")),
     span("took soft", took_us === null ? "in flight" : micros(took_us)),
@@ -76,15 +63,15 @@ export function detailView(request, view) {
   const { error, not_replayable, masked, reveal } = request;
   const disabled = not_replayable !== null;
   const tab = (name, label) =>
-    button(`tab-${name}`, label, { ariaCurrent: view.tab === name ? "true" : null });
-  const header = el(
+    button(`tab-${name}`, label, { "aria-current": view.tab === name && "true" });
+  const header = h(
     "div",
-    { className: "summary" },
-    el("a", { href: "#", className: "back" }, "← All requests"),
-    el(
+    { class: "summary" },
+    h("a", { href: "#", class: "back" }, "← All requests"),
+    h(
       "div",
-      { className: "title" },
-      el("h1", { className: "mono" }, el("b", {}, request.method), " ", text(request.target)),
+      { class: "title" },
+      h("h1", { class: "mono" }, h("b", {}, request.method), " ", text(request.target)),
       statusBadge(request, request.response?.reason),
     ),
     facts(request),
@@ -94,34 +81,34 @@ export function detailView(request, view) {
         "bad",
         sentence(error.detail ? `${error.message.split(":")[0]}: ${error.detail}` : error.message),
       ),
-    el(
+    h(
       "div",
-      { className: "actions" },
-      button("replay", "Replay", { className: "primary", disabled }),
+      { class: "actions" },
+      button("replay", "Replay", { class: "primary", disabled }),
       button("edit", "Edit and replay", { disabled }),
       button("copy", "Copy as curl", { disabled }),
       button("reveal", reveal ? "Mask secrets" : "Reveal secrets", { hidden: !reveal && !masked }),
       button("delete", "Delete"),
     ),
-    disabled && el("p", { className: "soft" }, `Replay is not available: ${not_replayable}.`),
+    disabled && h("p", { class: "soft" }, `Replay is not available: ${not_replayable}.`),
   );
-  const tabs = el(
+  const tabs = h(
     "div",
-    { className: "tabs" },
+    { class: "tabs" },
     tab("request", "Request"),
     tab("response", "Response"),
     tab("curl", "curl"),
   );
-  return [header, tabs, el("div", { id: "panel" }, panel(request, view))];
+  return [header, tabs, h("div", { id: "panel" }, panel(request, view))];
 }
 
 function facts({ id, time_ms, client, user, endpoint, service, http, replay_of, grpc_status }) {
-  const fact = (name, value) => value && el("div", {}, el("dt", {}, name), el("dd", {}, value));
-  return el(
+  const fact = (name, value) => value && h("div", {}, h("dt", {}, name), h("dd", {}, value));
+  return h(
     "dl",
-    { className: "facts" },
+    { class: "facts" },
     fact(`Request #${id}`, timeOfDay(time_ms)),
-    fact("Replay of", replay_of && el("a", { href: `#${replay_of}` }, `#${replay_of}`)),
+    fact("Replay of", replay_of && h("a", { href: `#${replay_of}` }, `#${replay_of}`)),
     fact("Client", client),
     fact("User", user),
     fact("Endpoint", endpoint),
@@ -134,7 +121,7 @@ function timing({ request_us, response_us, took_us }) {
   if (took_us === null) {
     const response =
       response_us === null ? "waiting for the response" : `responded after ${micros(response_us)}`;
-    return el("p", { className: "soft" }, `In flight, ${response}.`);
+    return h("p", { class: "soft" }, `In flight, ${response}.`);
   }
   const responded = response_us ?? took_us;
   const sent = Math.min(request_us ?? 0, responded);
@@ -150,19 +137,16 @@ function timing({ request_us, response_us, took_us }) {
   });
   const legend = phases
     .filter(([, , us]) => us > 0)
-    .map(([name, label, us]) =>
-      span("soft", el("i", { className: name }), `${label} ${micros(us)}`),
-    );
-  return el(
+    .map(([name, label, us]) => soft(h("i", { class: name }), `${label} ${micros(us)}`));
+  return h(
     "div",
-    { className: "timing" },
-    el("div", { className: "bars" }, bars),
-    el("div", { className: "legend" }, legend, el("b", {}, `Total ${micros(took_us)}`)),
+    { class: "timing" },
+    h("div", { class: "bars" }, bars),
+    h("div", { class: "legend" }, legend, h("b", {}, `Total ${micros(took_us)}`)),
   );
 }
 
 function panel(request, view) {
-  const empty = (message) => el("p", { className: "empty" }, message);
   if (view.tab === "curl") {
     if (request.curl === null)
       return empty("There is no command, because the request cannot be repeated.");
@@ -184,18 +168,12 @@ function panel(request, view) {
 }
 
 function section(title, note, content, control) {
-  return el(
-    "section",
-    {},
-    el("header", {}, el("h2", {}, title), span("soft", note), control),
-    content,
-  );
+  return h("section", {}, h("header", {}, h("h2", {}, title), soft(note), control), content);
 }
 
 function table(rows) {
-  const row = ([name, value]) =>
-    el("tr", {}, el("th", { scope: "row" }, name), el("td", {}, value));
-  return el("table", { className: "mono" }, el("tbody", {}, rows.map(row)));
+  const row = ([name, value]) => h("tr", {}, h("th", { scope: "row" }, name), h("td", {}, value));
+  return h("table", { class: "mono" }, h("tbody", {}, rows.map(row)));
 }
 
 const FORMATS = {
@@ -218,11 +196,11 @@ function bodySection(body, isOpen, view) {
       notice("warn", "Incomplete: the request ended before this body did."),
     body.warning && body.complete && notice("warn", sentence(body.warning)),
   ];
-  if (body.size === 0) return el("div", { className: "notes" }, notes);
+  if (body.size === 0) return h("div", { class: "notes" }, notes);
   const hasRaw = body.format === "json" || body.format === "form";
   const inflated = body.decompressed === null ? "" : `, ${size(body.decompressed)} decompressed`;
   const shown = hasRaw && view.raw ? preview(body.text, view, text) : content(body, view);
-  const toggle = hasRaw && button("raw", "Raw", { ariaPressed: view.raw });
+  const toggle = hasRaw && button("raw", "Raw", { "aria-pressed": String(view.raw) });
   return section(
     "Body",
     `${FORMATS[body.format]}, ${size(body.size)}${inflated}`,
@@ -238,7 +216,7 @@ function content(body, view) {
   const bytes = atob(body.base64);
   const isCut = !view.full && bytes.length > PREVIEW_BYTES;
   return [
-    el("pre", { className: "hex" }, hex(isCut ? bytes.slice(0, PREVIEW_BYTES) : bytes)),
+    h("pre", { class: "hex" }, hex(isCut ? bytes.slice(0, PREVIEW_BYTES) : bytes)),
     isCut && showAll(),
   ];
 }
@@ -252,7 +230,7 @@ function parts({ format, parts }, view) {
       .join(", ");
     const isShort = part.format === "text" && part.text.length < 1000;
     return [
-      [text(part.name), note && el("small", {}, text(note))],
+      [text(part.name), note && h("small", {}, text(note))],
       isShort ? text(part.text) : content(part, view),
     ];
   });
@@ -264,7 +242,7 @@ const showAll = () => button("full", "Show all");
 function preview(content, view, render) {
   const isCut = !view.full && content.length > PREVIEW_CHARS;
   return [
-    el("pre", {}, render(isCut ? content.slice(0, PREVIEW_CHARS) : content)),
+    h("pre", {}, render(isCut ? content.slice(0, PREVIEW_CHARS) : content)),
     isCut && showAll(),
   ];
 }
@@ -295,32 +273,26 @@ function json(source, render = text) {
       plain += token + newline();
     } else {
       const value = colon ? token.slice(0, -colon.length) : token;
-      if (colored)
-        nodes.push(
-          plain,
-          span(colon ? "key" : token[0] === '"' ? "string" : "literal", render(value)),
-        );
+      const kind = colon ? "key" : token[0] === '"' ? "string" : "literal";
+      if (colored) nodes.push(new Text(plain), span(kind, render(value)));
       plain = (colored ? "" : plain + value) + (colon ? ": " : "");
     }
   }
   return [nodes, render(plain.trimEnd())];
 }
 
-export const indentJson = (source) =>
-  el(
-    "pre",
-    {},
-    json(source, (plain) => plain),
-  ).textContent;
+export function indentJson(source) {
+  const nodes = json(source, (plain) => new Text(plain));
+  return h("pre", {}, nodes).textContent;
+}
 
 function hex(bytes) {
   const lines = [];
   for (let at = 0; at < bytes.length; at += 16) {
     const row = bytes.slice(at, at + 16);
     const digits = [...row].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
-    lines.push(
-      `${at.toString(16).padStart(6, "0")}  ${digits.join(" ").padEnd(47)}  ${row.replace(/[^ -~]/g, ".")}`,
-    );
+    const offset = at.toString(16).padStart(6, "0");
+    lines.push(`${offset}  ${digits.join(" ").padEnd(47)}  ${row.replace(/[^ -~]/g, ".")}`);
   }
-  return lines.join("\n");
+  return new Text(lines.join("\n"));
 }

@@ -13,10 +13,9 @@ import {
   relativeTime,
   searchField,
   selectField,
-  soft,
   table,
 } from "./components.js";
-import { h } from "./dom.js";
+import { h, soft } from "./dom.js";
 import { count, dateAndTime, NONE, plural, sentence } from "./format.js";
 import { href } from "./router.js";
 

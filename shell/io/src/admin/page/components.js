@@ -1,7 +1,7 @@
 // The building blocks of the views.
 
 import { now } from "./api.js";
-import { h } from "./dom.js";
+import { empty, h, soft } from "./dom.js";
 import { count, dateAndTime, duration, NONE, words } from "./format.js";
 import { currentRoute, href, hrefWith } from "./router.js";
 
@@ -51,12 +51,8 @@ export const tone = (state) =>
 export const badge = (state, color = tone(state)) =>
   h("span", { class: `badge ${color}` }, words(state));
 
-export const soft = (...text) => h("span", { class: "soft" }, text);
-
 /** A second line in a table cell. */
 export const detail = (text) => text && h("span", { class: "detail" }, text);
-
-export const empty = (...text) => h("p", { class: "empty" }, text);
 
 export const heading = (title, ...rest) =>
   h("div", { class: "heading" }, h("h1", { tabindex: -1 }, title), rest);

@@ -2,7 +2,7 @@
 
 import { ConfirmationRequired, identity, Unauthorized } from "./api.js";
 import { detail } from "./components.js";
-import { h } from "./dom.js";
+import { h, notice } from "./dom.js";
 import { sentence } from "./format.js";
 
 export const button = (label, onclick, attributes = {}) =>
@@ -105,7 +105,7 @@ function otherWarnings({ warnings = [], warning_codes: codes, access_changes: ch
   const isListed = (code) => changes.some((change) => change.warning_code === code);
   return warnings
     .filter((_, at) => !isListed(codes?.[at]))
-    .map((text) => h("p", { class: "notice warn" }, sentence(text)));
+    .map((text) => notice("warn", sentence(text)));
 }
 
 /**

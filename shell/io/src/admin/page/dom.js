@@ -1,9 +1,11 @@
 // Builds and updates elements. Strings only ever become text nodes or attribute values.
+// The inspector also serves this module, so it must not import another.
 
-// Control characters, line separators and bidirectional controls, which could disguise a name.
-const INVISIBLE = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
+/** Control characters, line separators and bidirectional controls, which could disguise a text. */
+export const INVISIBLE = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
-const visible = (value) =>
+/** Replaces each invisible character with its escape sequence. */
+export const visible = (value) =>
   String(value).replace(
     INVISIBLE,
     (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, "0")}`,
@@ -15,18 +17,29 @@ function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (isPresent(value)) element.setAttribute(name, value === true ? "" : value);
   }
-  const nodes = children.flat(Infinity).filter(isPresent);
-  element.append(...nodes.map((child) => (child instanceof Node ? child : visible(child))));
+  // A highlighted body can have more children than one call accepts as arguments.
+  for (const child of children.flat(Infinity)) {
+    if (isPresent(child)) element.append(child instanceof Node ? child : visible(child));
+  }
   return element;
 }
 
-/** Creates an HTML element. Attributes and children that are null or false are left out. */
+/**
+ * Creates an HTML element. Attributes and children that are null or false are left out. A string
+ * has its invisible characters escaped, so pass a `Text` node to keep line breaks.
+ */
 export const h = (tag, attributes, ...children) =>
   fill(document.createElement(tag), attributes, children);
 
 /** Creates an SVG element. */
 export const svg = (tag, attributes, ...children) =>
   fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+
+export const soft = (...text) => h("span", { class: "soft" }, text);
+
+export const empty = (...text) => h("p", { class: "empty" }, text);
+
+export const notice = (color, text) => h("p", { class: `notice ${color}` }, text);
 
 export const byId = (id) => document.getElementById(id);
 

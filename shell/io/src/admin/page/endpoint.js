@@ -8,16 +8,14 @@ import {
   badge,
   card,
   cursorPager,
-  empty,
   filters,
   heading,
   relativeTime,
   selectField,
-  soft,
   table,
   tone,
 } from "./components.js";
-import { h } from "./dom.js";
+import { empty, h, soft } from "./dom.js";
 import { accessText, finding, offlineCause, publicLink } from "./endpoints.js";
 import { bytes, count, NONE, percent, plural, words } from "./format.js";
 import { diagnosis, FAILURE_COLUMNS } from "./requests.js";

@@ -7,7 +7,6 @@ import {
   commaList,
   cursorPager,
   detail,
-  empty,
   endpointLink,
   filters,
   heading,
@@ -15,10 +14,9 @@ import {
   relativeTime,
   searchField,
   selectField,
-  soft,
   table,
 } from "./components.js";
-import { h } from "./dom.js";
+import { empty, h, soft } from "./dom.js";
 import {
   bytes,
   capitalized,

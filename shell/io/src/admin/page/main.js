@@ -3,8 +3,8 @@
 import { agentsView, refusalsView } from "./agents.js";
 import { identity, Loader, SLOW, storedToken, Unauthorized } from "./api.js";
 import { watchCharts } from "./charts.js";
-import { empty, heading } from "./components.js";
-import { byId, h, patch } from "./dom.js";
+import { heading } from "./components.js";
+import { byId, empty, h, notice, patch } from "./dom.js";
 import { domainsView } from "./domains.js";
 import { endpointView } from "./endpoint.js";
 import { endpointsView, offlineView } from "./endpoints.js";
@@ -136,14 +136,13 @@ function showFailure(error, path) {
 }
 
 function showNotices(errors, warning) {
-  const notice = (color, text) => text && h("p", { class: `notice ${color}` }, text);
   patch(
     byId("notices"),
     h(
       "div",
       {},
       errors.map((text) => notice("bad", text)),
-      notice("warn", warning),
+      warning && notice("warn", warning),
     ),
   );
 }

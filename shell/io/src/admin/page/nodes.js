@@ -11,10 +11,9 @@ import {
   heading,
   nodeLink,
   relativeTime,
-  soft,
   table,
 } from "./components.js";
-import { h } from "./dom.js";
+import { h, soft } from "./dom.js";
 import { count, duration, millis, NONE, plural, words } from "./format.js";
 
 const readiness = ({ ready, draining }) => (draining ? "draining" : ready ? "ready" : "not_ready");

@@ -3,8 +3,8 @@
 import { identity, SLOW } from "./api.js";
 import { problemColor, problemList } from "./attention.js";
 import { trafficCharts } from "./charts.js";
-import { badge, card, empty, endpointLink, heading, soft, tile } from "./components.js";
-import { h } from "./dom.js";
+import { badge, card, endpointLink, heading, tile } from "./components.js";
+import { empty, h, soft } from "./dom.js";
 import { bytes, count, millis, NONE, perSecond, plural } from "./format.js";
 import { href } from "./router.js";
 

@@ -4,16 +4,14 @@ import {
   badge,
   card,
   detail,
-  empty,
   endpointLink,
   facts,
   heading,
   relativeTime,
-  soft,
   table,
   tone,
 } from "./components.js";
-import { h } from "./dom.js";
+import { empty, h, soft } from "./dom.js";
 import { bytes, dateAndTime, millis, NONE, sentence } from "./format.js";
 import { href } from "./router.js";
 

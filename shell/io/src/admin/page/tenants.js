@@ -1,7 +1,7 @@
 // The list of tenants, and the page of one tenant.
 
 import { identity, ifUnchanged, objectPath, remove, save, send } from "./api.js";
-import { badge, card, cursorPager, empty, facts, relativeTime, table } from "./components.js";
+import { badge, card, cursorPager, facts, relativeTime, table } from "./components.js";
 import { credentialsCard } from "./credentials.js";
 import {
   button,
@@ -12,7 +12,7 @@ import {
   openForm,
   textField,
 } from "./dialogs.js";
-import { h } from "./dom.js";
+import { empty, h } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { manageHeading, objectFilters, objectParameters, tenantLink } from "./manage.js";
 import { href } from "./router.js";

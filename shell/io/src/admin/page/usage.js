@@ -1,9 +1,9 @@
 // The usage of each tenant per day or month.
 
 import { fetchFromNode } from "./api.js";
-import { card, cursorPager, selectField, soft, table } from "./components.js";
+import { card, cursorPager, selectField, table } from "./components.js";
 import { button, showMessage } from "./dialogs.js";
-import { h } from "./dom.js";
+import { h, notice, soft } from "./dom.js";
 import { bytes, count, sentence } from "./format.js";
 import { listParameters, manageHeading, tenantFilters, tenantLink } from "./manage.js";
 import { queryString } from "./router.js";
@@ -25,7 +25,7 @@ export async function usageView(loader, { query }) {
     h("label", {}, soft(label), " ", h("input", { type: "date", name, value: query[name] ?? "" }));
   return [
     manageHeading("Usage", soft("Days and months are in UTC")),
-    list?.warnings?.map((text) => h("p", { class: "notice warn" }, sentence(text))),
+    list?.warnings?.map((text) => notice("warn", sentence(text))),
     card(
       "Traffic",
       tenantFilters(
