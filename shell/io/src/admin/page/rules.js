@@ -1,7 +1,7 @@
 // The access rules that are managed at run time.
 //
-// page.rs defines RULE_KEYS from the server's table. Each key has a `name`, a `help` text and, unless
-// it is a switch, the kind of each `item` of its list.
+// page.rs defines RULE_KEYS from the server's table. Each key has a `name`, a `help` text and,
+// unless it is a switch, the kind of each `item` of its list.
 
 import { objectPath, remove, save } from "./api.js";
 import { card, commaList, cursorPager, detail, table } from "./components.js";
@@ -35,7 +35,10 @@ const KEYS_BESIDE_DENYLIST = [
 /** Paths can contain commas, accounts can also contain spaces, and networks can have comments. */
 const ITEM_SEPARATORS = { PATH: /,?\s+/, ACCOUNT: /\r?\n/, NETWORK: /#.*|[\s,]+/ };
 
-/** Splits a list. A text with only comments is sent for the server to reject, because omitting the list would admit everybody. */
+/**
+ * Splits a list. A text with only comments is sent for the server to reject, because omitting the
+ * list would admit everybody.
+ */
 const listItems = (text, item) => splitItems(text, ITEM_SEPARATORS[item]) ?? splitItems(text);
 
 /** A rule with only a denylist inherits without the key. */
@@ -47,32 +50,34 @@ function allowlist(rule, key) {
   return inherits(rule) ? "Inherited" : "All";
 }
 
+/** A second line in a cell that lists `items`, if there are any. */
+const listDetail = (prefix, items) => items && detail(prefix + items.join(", "));
+
+function endpointCell(rule) {
+  const warnings = rule.warnings?.map((text) => h("p", { class: "warn" }, sentence(text)));
+  return [h("span", { class: "name" }, rule.endpoint), warnings];
+}
+
+function accessCell(rule) {
+  const isInherited = !rule.access && inherits(rule);
+  return [
+    isInherited ? "Inherited" : ACCESS_MODES[rule.access ?? ""],
+    listDetail("", rule.users ?? rule.allow),
+    listDetail("Public: ", rule["public-paths"]),
+    listDetail("Only for: ", rule["protected-paths"]),
+    rule["cors-preflight"] && detail("CORS preflights are public"),
+    rule.passthrough && detail("TLS passthrough"),
+  ];
+}
+
+function networksCell(rule) {
+  return [allowlist(rule, "networks"), listDetail("Except ", rule["deny-networks"])];
+}
+
 const RULE_COLUMNS = [
-  {
-    label: "Endpoint",
-    cell: (rule) => [
-      h("span", { class: "name" }, rule.endpoint),
-      rule.warnings?.map((text) => h("p", { class: "warn" }, sentence(text))),
-    ],
-  },
-  {
-    label: "Access",
-    cell: (rule) => [
-      !rule.access && inherits(rule) ? "Inherited" : ACCESS_MODES[rule.access ?? ""],
-      detail((rule.users ?? rule.allow)?.join(", ")),
-      detail(rule["public-paths"] && `Public: ${rule["public-paths"].join(", ")}`),
-      detail(rule["protected-paths"] && `Only for: ${rule["protected-paths"].join(", ")}`),
-      detail(rule["cors-preflight"] && "CORS preflights are public"),
-      detail(rule.passthrough && "TLS passthrough"),
-    ],
-  },
-  {
-    label: "Networks",
-    cell: (rule) => [
-      allowlist(rule, "networks"),
-      detail(rule["deny-networks"] && `Except ${rule["deny-networks"].join(", ")}`),
-    ],
-  },
+  { label: "Endpoint", cell: endpointCell },
+  { label: "Access", cell: accessCell },
+  { label: "Networks", cell: networksCell },
   { label: "Methods", cell: (rule) => allowlist(rule, "methods") },
   { label: "Paths", cell: (rule) => allowlist(rule, "paths") },
 ];
