@@ -47,7 +47,10 @@ const MODULES: [&str; 24] = [
     include_str!("page/main.js"),
 ];
 
-/// The modules without their `import` statements. The admin port serves them as one script.
+/// The modules without their `import` statements, as one script.
+///
+/// A request for each module would exceed the proxy port's limits for one client, and could reach
+/// nodes of different versions behind a load balancer.
 pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
     let mut script = format!("const RULE_KEYS = {};\n", rule_keys());
     let mut is_import = false;
