@@ -374,6 +374,11 @@ impl Machine {
         }
     }
 
+    /// Returns whether any actions wait to be polled.
+    pub(crate) fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
     /// Returns the number of live members, including this node.
     pub(super) fn cluster_size(&self) -> usize {
         self.members.live.len() + 1

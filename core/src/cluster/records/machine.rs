@@ -239,6 +239,13 @@ impl Machine {
         self.set.summary()
     }
 
+    /// Iterates over the kinds of the changes that [`Action::Changed`] has yet to report.
+    pub(crate) fn unreported_kinds(&self) -> impl Iterator<Item = Kind> {
+        self.actions.iter().filter_map(|action| {
+            if let Action::Changed(record) = action { Some(record.kind) } else { None }
+        })
+    }
+
     /// Returns whether this node has caught up at least once with every peer that advertises
     /// records.
     pub fn is_synced(&self) -> bool {

@@ -179,20 +179,19 @@ impl Bootstrap {
         Some(entries)
     }
 
-    /// Stores which nodes are live. A waiting node keeps the list of its previous run. Returns
-    /// whether the records may have changed.
+    /// Stores which nodes are live. A waiting node keeps the list of its previous run.
     pub(super) fn store_members(
         &mut self,
         membership: &Membership,
         records: &mut records::Machine,
-    ) -> bool {
+    ) {
         if self.member_list != MemberList::Outdated || !self.is_established() {
-            return false;
+            return;
         }
         self.member_list = MemberList::Current;
         let stored = records.get(Kind::LOCAL, MEMBERS_KEY);
         if !records.has_storage() || stored.is_none() && membership.peers().is_empty() {
-            return false;
+            return;
         }
         let members = LastMembers {
             seed_count: self.seed_count,
@@ -202,11 +201,10 @@ impl Bootstrap {
         };
         let value = members.encode();
         if stored == Some(value.as_bytes()) {
-            return false;
+            return;
         }
         let written = records.put(Kind::LOCAL, MEMBERS_KEY, value.as_bytes(), NEVER_EXPIRES);
         debug_assert!(written.is_ok(), "a node has only a few local records");
-        true
     }
 
     /// Returns the [warning](Self::missing_rules_warning) to log, the first time that there is one.

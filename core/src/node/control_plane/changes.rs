@@ -49,6 +49,8 @@ impl ControlPlane {
                         } else {
                             self.run_management_request(change, ungranted.is_empty());
                         }
+                        // The next change must see this one, which may revoke its caller.
+                        self.drain_records();
                     }
                     self.push_changes(Some(&ungranted));
                 }
@@ -71,6 +73,7 @@ impl ControlPlane {
     /// Runs a request. `is_granted` is false for a change for which a node has not granted the
     /// write lock.
     pub(super) fn run_management_request(&mut self, request: &Arc<Request>, is_granted: bool) {
+        debug_assert!(self.is_access_current(), "a transaction needs the latest objects");
         let Operation::Manage(command) = &request.operation else { return };
         let now = self.io.now();
         let cluster = self.membership.view(now, &self.records, self.missing_rules_warning());
@@ -108,7 +111,8 @@ impl ControlPlane {
             invites: self.config.invites.as_deref(),
         };
         let result = self.management.run((request, command), &node, &mut self.records);
-        self.pump_records();
+        // The report below reads the changed objects.
+        self.drain_records();
         let Some((mut output, records)) = result else { return };
         if output.ends_wait {
             // The verifier must have the restored revocations before workers admit anybody.
@@ -120,7 +124,6 @@ impl ControlPlane {
             access_review::report(&mut output, self.access(), &request.caller, &before, after);
         }
         self.await_confirmation(request, Outcome::Object(output), records);
-        self.pump_records();
     }
 
     /// Applies a new version of the endpoints file, and logs how it changes access.
@@ -196,8 +199,6 @@ impl ControlPlane {
             }
             Err(response) => self.io.respond(request.id, response),
         }
-        self.pump_revocations();
-        self.pump_records();
         if self.records.summary() != before {
             self.audit(request, action, object);
         }
@@ -207,7 +208,6 @@ impl ControlPlane {
     pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
         let change = AuditEntry { action: action.into(), object, ..AuditEntry::default() };
         self.management.audit(request, &self.config, change, &mut self.records);
-        self.pump_records();
     }
 
     pub(super) fn pump_pushes(&mut self) {
@@ -239,8 +239,7 @@ impl ControlPlane {
             push.0.iter().filter(|record| record.kind.is_managed_object()).cloned().collect();
         self.records.retry_storage();
         self.send_to_records(Input::Pushed(push));
-        self.pump_management();
-        self.publish_revocations();
+        self.drain_records();
         let required = self.latest_serials();
         self.confirmations.defer_receipt(self.io.now(), conn, &objects, &self.records, required);
     }
@@ -297,6 +296,7 @@ impl ControlPlane {
 
     /// Returns the serial numbers that cover all changes so far.
     fn latest_serials(&self) -> EnforcedSerials {
+        debug_assert!(self.is_access_current(), "the serials must cover all changes");
         let objects = self.management.registry().serial;
         EnforcedSerials::new(objects, self.revocations.serial())
     }

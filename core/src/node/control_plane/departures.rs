@@ -9,20 +9,20 @@ use crate::node::model::stored_state::IDENTITY_KEY;
 
 /// Stores the address and the ID of this node, which is `me`. If the previous run on this disk had
 /// another address, the other nodes cannot recognize the restart, so that run's departure is
-/// recorded. Returns whether the records may have changed.
+/// recorded.
 ///
 /// A node with seeds first waits for another member, because its disk could be a copy of a
 /// running node's, which must be able to refute the departure.
-pub(super) fn retire_previous_run(records: &mut records::Machine, me: &Member) -> bool {
+pub(super) fn retire_previous_run(records: &mut records::Machine, me: &Member) {
     if !records.has_storage() {
-        return false;
+        return;
     }
     let own_address = me.addr.to_string();
     let identity = format!("{own_address} {}", me.id);
     let stored = records.get(Kind::LOCAL, IDENTITY_KEY).unwrap_or_default();
     let previous = String::from_utf8_lossy(stored).into_owned();
     if previous == identity {
-        return false;
+        return;
     }
     // If a write fails, the previous run is reported as dead until the operator forgets it.
     if let Some((address, id)) = previous.split_once(' ')
@@ -32,7 +32,6 @@ pub(super) fn retire_previous_run(records: &mut records::Machine, me: &Member) -
         _ = departures::record(records, address, id, UnixTime::from_unix(expires));
     }
     _ = records.put(Kind::LOCAL, IDENTITY_KEY, identity.as_bytes(), NEVER_EXPIRES);
-    true
 }
 
 /// Deletes a record that states that the node at this node's address is gone.
@@ -65,9 +64,11 @@ mod tests {
         let moved = Member { addr: address(2), ..first.clone() };
         let mut records = empty_records();
         records.enable_storage();
-        assert!(retire_previous_run(&mut records, &first));
-        assert!(!retire_previous_run(&mut records, &first));
-        assert!(retire_previous_run(&mut records, &moved));
+        retire_previous_run(&mut records, &first);
+        let stored = records.summary();
+        retire_previous_run(&mut records, &first);
+        assert_eq!(records.summary(), stored);
+        retire_previous_run(&mut records, &moved);
         assert!(departures::is_vacated(&records, &first.addr.to_string()));
     }
 }

@@ -58,21 +58,20 @@ impl Recorder {
         }
     }
 
-    /// Performs the history's actions. Returns whether the records have changed.
+    /// Performs the history's actions.
     pub(super) fn flush(
         &mut self,
         io: &mut Io,
         records: &mut records::Machine,
         membership: &Membership,
-    ) -> bool {
-        let Some(history) = &mut self.0 else { return false };
-        let mut has_written = false;
+    ) {
+        let Some(history) = &mut self.0 else { return };
         while let Some(action) = history.poll() {
             match action {
                 // The history's own budget is below the limit of the records. If a write still
                 // fails, this node keeps the change in memory.
                 Action::Write { kind, key, value, expires } => {
-                    has_written |= records.put(kind, key.as_bytes(), &value, expires).is_ok();
+                    _ = records.put(kind, key.as_bytes(), &value, expires);
                 }
                 Action::DeliverWebhook(mut delivery) => {
                     delivery.clock_correction =
@@ -82,7 +81,6 @@ impl Recorder {
                 Action::Log(event) => io.log(event),
             }
         }
-        has_written
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -134,9 +132,8 @@ mod tests {
         for input in [Input::UnixTime(UnixTime::from_unix(1)), Input::Ready, Input::Stop] {
             recorder.handle(Instant::ZERO, input);
         }
-        let has_written = recorder.flush(&mut Io::new(Instant::ZERO, 1), &mut records, &membership);
-        assert_eq!(has_written, records.iter(Kind::NODE_HISTORY).next().is_some());
-        has_written
+        recorder.flush(&mut Io::new(Instant::ZERO, 1), &mut records, &membership);
+        records.iter(Kind::NODE_HISTORY).next().is_some()
     }
 
     #[test]

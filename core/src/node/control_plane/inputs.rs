@@ -196,10 +196,7 @@ impl ControlPlane {
                 self.pushes.on_response(push, node, body);
                 self.pump_pushes();
             }
-            Event::UsageHandedOver(to, success) => {
-                self.usage.on_pushed(now, to, success);
-                self.pump_usage();
-            }
+            Event::UsageHandedOver(to, success) => self.usage.on_pushed(now, to, success),
             Event::QueryPart(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
             }
@@ -216,6 +213,8 @@ impl ControlPlane {
             Event::JoinFailed => self.update_lifecycle(|lifecycle, _| lifecycle.close_all(now)),
             Event::Left => self.update_lifecycle(|lifecycle, _| lifecycle.on_left()),
         }
+        // The next event can end the join, which needs the records of this one.
+        self.drain_records();
     }
 
     /// Handles a change in the directory of another node.
@@ -283,9 +282,7 @@ impl ControlPlane {
 
     fn on_member_changed(&mut self, member: &Member) {
         self.bootstrap.on_members_changed();
-        if restart::unmark_single(&mut self.records) {
-            self.pump_records();
-        }
+        restart::unmark_single(&mut self.records);
         let state = history::peer_state(member, self.gossip());
         self.send_to_history(HistoryInput::Peer(member.boot, state));
     }
@@ -309,12 +306,8 @@ impl ControlPlane {
         match update {
             CertificateUpdate::Write(key, value, expires) => {
                 self.acme.write(&mut self.io, &mut self.records, &key, value.as_deref(), expires);
-                self.pump_records();
             }
-            CertificateUpdate::Flush(id) => {
-                self.acme.start_flush(&mut self.records, id);
-                self.pump_records();
-            }
+            CertificateUpdate::Flush(id) => self.acme.start_flush(&mut self.records, id),
             CertificateUpdate::RenewalRequested(id, name) => {
                 self.acme.confirm_renewal(&mut self.io, id, name);
             }
@@ -338,7 +331,6 @@ impl ControlPlane {
 
     fn on_domain_lookup(&mut self, id: u64, answer: &DomainRecords) {
         self.management.on_lookup(self.io.now(), (id, answer), &mut self.records);
-        self.pump_records();
     }
 
     fn on_port_failures(&mut self, worker: WorkerId, failures: BindFailures) {
@@ -346,7 +338,6 @@ impl ControlPlane {
         let ports = &self.management.index().ports;
         self.port_failures.delete_stale_records(&mut self.records, ports, self.membership.peers());
         self.port_failures.write(&mut self.records);
-        self.pump_records();
     }
 
     fn on_traffic(&mut self, now: Instant, batch: Batch) {
@@ -358,14 +349,11 @@ impl ControlPlane {
         });
         if self.usage.deadline().is_some() {
             self.usage.write_due(&mut self.io, &mut self.records, registry, &self.membership);
-            self.pump_records();
         }
     }
 
     fn retire_previous_run(&mut self) {
-        if departures::retire_previous_run(&mut self.records, self.membership.gossip().me()) {
-            self.pump_records();
-        }
+        departures::retire_previous_run(&mut self.records, self.membership.gossip().me());
     }
 
     fn signal(&mut self, signal: Signal) {

@@ -172,6 +172,7 @@ impl ControlPlane {
             node.restore(now, stored);
         }
         node.resume_single_server(now);
+        node.drain_records();
         Ok(node)
     }
 
@@ -252,13 +253,12 @@ impl ControlPlane {
     fn restore(&mut self, now: Instant, stored: &StoredState) {
         self.handle(now, Input::Wall(stored.now));
         self.receive(now, ToControlPlane::Restore(stored.records.to_vec()));
+        self.drain_records();
         self.publish_registry();
         for revocation in &stored.revocations {
             self.receive(now, ToControlPlane::Revoked(revocation.clone()));
         }
-        if store_level(&mut self.records, self.config.is_level_three()) {
-            self.pump_records();
-        }
+        store_level(&mut self.records, self.config.is_level_three());
     }
 
     /// Prepares a single server for the agents of its previous run.
@@ -266,9 +266,7 @@ impl ControlPlane {
         if let Some(expected) = self.restart.expected_at_start(now, self.history()) {
             self.routing.expect_endpoints(expected);
         }
-        if self.restart.mark_single(&mut self.records) {
-            self.pump_records();
-        }
+        self.restart.mark_single(&mut self.records);
     }
 
     /// Advances the clock, after checking whether the process has been paused.
@@ -303,15 +301,24 @@ impl Machine for ControlPlane {
         } else {
             self.membership.handle(now, input);
         }
+        self.drain_records();
     }
 
     fn tick(&mut self, now: Instant) {
         let now = self.advance_clock(now);
         self.run_timers(now);
+        self.drain_records();
     }
 
     fn poll(&mut self) -> Option<Action<Message>> {
-        self.run_pumps();
+        while !self.lifecycle.is_stopped() {
+            self.run_pumps();
+            self.drain_records();
+            // Advertising an entry can make gossip queue actions after its own pump has run.
+            if self.io.has_actions() || !self.gossip().has_actions() {
+                break;
+            }
+        }
         self.io.poll()
     }
 

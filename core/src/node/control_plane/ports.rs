@@ -50,7 +50,7 @@ impl PortFailures {
         }
     }
 
-    /// Updates this node's record. The caller must then pump the records.
+    /// Updates this node's record.
     pub(super) fn write(&self, records: &mut records::Machine) {
         let mut all = BindFailures::new();
         let each = self.by_worker.values().flatten();

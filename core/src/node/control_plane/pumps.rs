@@ -1,7 +1,9 @@
 //! Runs the parts in order, and performs their actions.
 //!
 //! A *pump* performs the actions that one part has queued. Most pumps directly follow an input to
-//! their part. The others run in [`ControlPlane::run_pumps`], which defines their order.
+//! their part. The records, which many parts write, are [drained](ControlPlane::drain_records) once
+//! an input has been handled. The other pumps run in [`ControlPlane::run_pumps`], which defines
+//! their order.
 
 use super::lifecycle::{self, Lifecycle};
 use super::limits::{self, Limiter};
@@ -12,7 +14,6 @@ use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
 use crate::node::api::admin::Response;
@@ -24,9 +25,10 @@ impl ControlPlane {
     pub(super) fn run_pumps(&mut self) {
         // Gossip comes first, because its events change routes and records. It runs only once the
         // driver has taken all earlier actions.
-        if !self.io.has_actions() && !self.lifecycle.is_stopped() {
+        if !self.io.has_actions() {
             self.pump_gossip();
         }
+        // Gossip can end the shutdown, and `Done` must be the last action that the driver receives.
         if self.lifecycle.is_stopped() {
             return;
         }
@@ -35,11 +37,6 @@ impl ControlPlane {
         self.pump_write_lock();
         self.pump_management();
         self.confirm_changes();
-        // The management runs gossip too, which can end the shutdown. `Done` must be the last
-        // action that the driver receives.
-        if self.lifecycle.is_stopped() {
-            return;
-        }
         // Without a public URL, workers recognize the hosts of offline endpoints by the history.
         if self.config.public_url.is_none()
             && let Some(history) = self.recorder.history()
@@ -66,9 +63,10 @@ impl ControlPlane {
         self.update_lifecycle(|lifecycle, _| lifecycle.expire_stage(now));
         self.membership.tick(now);
         if !self.lifecycle.is_stopped() {
+            self.tick_replicated_state(now);
             self.queries.tick(now);
             self.pump_queries();
-            self.tick_replicated_state(now);
+            self.drain_records();
             // `run_pumps` may skip gossip, so it runs here, after the parts that can advertise.
             self.pump_gossip();
             // An early tick must have no effect, and gossip's timers are frequent enough.
@@ -205,19 +203,6 @@ impl ControlPlane {
         }
     }
 
-    pub(super) fn pump_usage(&mut self) {
-        while let Some(action) = self.usage.poll() {
-            match action {
-                usage::Action::Send(purpose, to, due) => {
-                    self.membership.send_request(&mut self.io, purpose, to, due);
-                }
-                usage::Action::HandedOver => {
-                    self.membership.send_to_gossip(self.io.now(), gossip::Input::Leave);
-                }
-            }
-        }
-    }
-
     /// Changes an entry in this node's gossip directory.
     pub(super) fn advertise(&mut self, entry: DirectoryEntry) {
         self.membership.advertise(self.io.now(), entry);
@@ -253,10 +238,8 @@ impl ControlPlane {
     fn hand_over_and_leave(&mut self) {
         self.bootstrap.on_leaving(&self.membership, &mut self.records);
         let count = self.usage.close(&mut self.records, &self.snapshot.registry, &self.membership);
-        self.pump_records();
         let recipients = usage::handover_recipients(&self.membership, &self.management);
         self.usage.start_handover(self.io.now(), &self.records, count, recipients);
-        self.pump_usage();
     }
 
     /// Tells the workers when this node has lost or regained contact with all other nodes.

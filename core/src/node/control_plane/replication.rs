@@ -1,14 +1,13 @@
 //! Connects the records to the cluster, to storage and to the features that use them, and publishes
 //! the resulting state.
-//!
-//! Every write to the records must be followed by [`ControlPlane::pump_records`].
 
-use super::{ControlPlane, departures, history, revocations};
+use super::{ControlPlane, departures, history, revocations, usage};
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
-use crate::cluster::management::usage;
+use crate::cluster::management::usage::erase_deleted_tenant;
 use crate::cluster::records::{Action, Input, Kind, Record};
 use crate::interface::log_event::LogEvent;
 use crate::node::api::management;
@@ -24,7 +23,6 @@ impl ControlPlane {
         }
         self.start_domain_lookups();
         self.recorder.tick(now);
-        self.pump_history();
         let registry = &self.snapshot.registry;
         self.usage.write_due(&mut self.io, &mut self.records, registry, &self.membership);
         if self.credential_last_use.start_survey(now, self.config.workers) {
@@ -33,59 +31,47 @@ impl ControlPlane {
         let nodes = (self.config.instance_id, self.membership.peers());
         self.credential_last_use.write_due_batch(now, nodes, registry, &mut self.records);
         self.records.tick(now);
-        self.pump_records();
     }
 
     pub(super) fn send_to_records(&mut self, input: Input) {
         self.records.handle(self.io.now(), input);
-        self.pump_records();
-    }
-
-    /// Performs the actions of the records state machine.
-    pub(super) fn pump_records(&mut self) {
-        let now = self.io.now();
-        while let Some(action) = self.records.poll() {
-            match action {
-                Action::Changed(record) => self.on_record_changed(record),
-                Action::Advertise { old, new } => {
-                    if let Some(old) = old {
-                        self.advertise(DirectoryEntry::Records(old, false));
-                    }
-                    self.advertise(DirectoryEntry::Records(new, true));
-                }
-                Action::Pull(request) => {
-                    if !self.membership.pull_records(now, request) {
-                        self.records.handle(now, Input::Pulled(request.to, None));
-                    }
-                }
-                Action::Store(batch) => self.io.push(DriverRequest::Store(batch).send()),
-                Action::Stored { .. } => {}
-            }
-        }
-        self.acme.confirm_flush(&mut self.io, &self.records);
-        self.membership.flush(&mut self.io);
     }
 
     pub(super) fn send_to_history(&mut self, input: HistoryInput) {
         self.recorder.handle(self.io.now(), input);
-        self.pump_history();
     }
 
     pub(super) fn send_to_revocations(&mut self, input: revocations::Input) {
         self.revocations.handle(input, &mut self.records);
-        self.pump_revocations();
-        self.pump_records();
     }
 
-    pub(super) fn pump_revocations(&mut self) {
-        while let Some(action) = self.revocations.poll() {
-            match action {
-                revocations::Action::Disconnect(endpoint) => {
-                    self.io.broadcast(&ToWorker::Disconnect(endpoint));
-                }
-                revocations::Action::Log(event) => self.io.log(event),
+    /// Passes the changed records to their features, to storage and to gossip, until neither the
+    /// records nor those features have anything left to do.
+    ///
+    /// `handle`, `tick` and `poll` end with this method, so code that writes a record needs no call
+    /// of its own. The exception is a step that goes on to read the changed objects or revocations.
+    /// Their readers assert [`Self::is_access_current`], which detects a missing call.
+    pub(super) fn drain_records(&mut self) {
+        // The final batch and `Done` have been queued, and nothing may follow them.
+        if self.lifecycle.is_stopped() {
+            return;
+        }
+        loop {
+            self.recorder.flush(&mut self.io, &mut self.records, &self.membership);
+            if !self.pump_records() {
+                break;
             }
         }
+        self.acme.confirm_flush(&mut self.io, &self.records);
+        self.pump_revocations();
+        // The handover ends by leaving the cluster, so it follows the last advertisement.
+        self.pump_usage();
+    }
+
+    /// Returns whether the managed objects and the revocations reflect all changes of the records.
+    pub(super) fn is_access_current(&self) -> bool {
+        let affects_access = |kind: Kind| kind.is_managed_object() || kind == Kind::REVOCATION;
+        !self.records.unreported_kinds().any(affects_access)
     }
 
     /// Publishes the changed objects, and performs the actions of [`Management`].
@@ -101,7 +87,6 @@ impl ControlPlane {
                 management::Action::Respond(id, response) => self.io.respond(id, response),
                 management::Action::Advertise(support) => {
                     self.advertise(DirectoryEntry::ObjectSupport(Some(support)));
-                    self.pump_gossip();
                 }
                 management::Action::Log(event) => self.io.log(event),
             }
@@ -120,6 +105,7 @@ impl ControlPlane {
 
     /// Sends the registry to all parts of the node, if it has changed.
     pub(super) fn publish_registry(&mut self) {
+        debug_assert!(self.is_access_current(), "workers must not get a partial change");
         if self.management.registry().serial == self.snapshot.registry.serial {
             return;
         }
@@ -157,6 +143,32 @@ impl ControlPlane {
         self.bootstrap.missing_rules_warning(&self.membership)
     }
 
+    /// Performs the actions of the records state machine. Returns whether there were any.
+    fn pump_records(&mut self) -> bool {
+        let now = self.io.now();
+        let mut had_actions = false;
+        while let Some(action) = self.records.poll() {
+            had_actions = true;
+            match action {
+                Action::Changed(record) => self.on_record_changed(record),
+                Action::Advertise { old, new } => {
+                    if let Some(old) = old {
+                        self.advertise(DirectoryEntry::Records(old, false));
+                    }
+                    self.advertise(DirectoryEntry::Records(new, true));
+                }
+                Action::Pull(request) => {
+                    if !self.membership.pull_records(&mut self.io, request) {
+                        self.records.handle(now, Input::Pulled(request.to, None));
+                    }
+                }
+                Action::Store(batch) => self.io.push(DriverRequest::Store(batch).send()),
+                Action::Stored { .. } => {}
+            }
+        }
+        had_actions
+    }
+
     /// Passes a record to the feature that uses it. Records of unknown kinds are only relayed.
     fn on_record_changed(&mut self, record: Record) {
         match record.kind {
@@ -164,16 +176,15 @@ impl ControlPlane {
                 let input =
                     revocations::Input::Record { record, is_joining: self.lifecycle.is_joining() };
                 self.revocations.handle(input, &mut self.records);
-                self.pump_revocations();
             }
             Kind::ACME => self.acme.report_record(&mut self.io, &self.records, &record.key),
             kind if kind.is_managed_object() => {
                 self.management.on_record(&record, &self.records);
-                usage::erase_deleted_tenant(&record, self.management.registry(), &mut self.records);
+                erase_deleted_tenant(&record, self.management.registry(), &mut self.records);
                 self.port_failures.on_record(&mut self.records, &record);
             }
             Kind::USAGE => {
-                usage::erase_deleted_tenant(&record, self.management.registry(), &mut self.records);
+                erase_deleted_tenant(&record, self.management.registry(), &mut self.records);
             }
             Kind::DEPARTURE => {
                 departures::refute_own(&mut self.records, self.membership.gossip().me(), &record);
@@ -185,9 +196,27 @@ impl ControlPlane {
         }
     }
 
-    fn pump_history(&mut self) {
-        if self.recorder.flush(&mut self.io, &mut self.records, &self.membership) {
-            self.pump_records();
+    fn pump_revocations(&mut self) {
+        while let Some(action) = self.revocations.poll() {
+            match action {
+                revocations::Action::Disconnect(endpoint) => {
+                    self.io.broadcast(&ToWorker::Disconnect(endpoint));
+                }
+                revocations::Action::Log(event) => self.io.log(event),
+            }
+        }
+    }
+
+    fn pump_usage(&mut self) {
+        while let Some(action) = self.usage.poll() {
+            match action {
+                usage::Action::Send(purpose, to, due) => {
+                    self.membership.send_request(&mut self.io, purpose, to, due);
+                }
+                usage::Action::HandedOver => {
+                    self.membership.send_to_gossip(self.io.now(), gossip::Input::Leave);
+                }
+            }
         }
     }
 
@@ -206,7 +235,6 @@ impl ControlPlane {
         }
         while let Some(entry) = self.limiter.poll_advertisement() {
             self.advertise(entry);
-            self.pump_gossip();
         }
     }
 
@@ -230,15 +258,11 @@ impl ControlPlane {
             if self.bootstrap.is_established() {
                 self.membership.on_established();
                 self.expect_agents_after_outage();
-                self.pump_records();
             }
             for entry in entries {
                 self.advertise(entry);
             }
-            self.pump_gossip();
         }
-        if self.bootstrap.store_members(&self.membership, &mut self.records) {
-            self.pump_records();
-        }
+        self.bootstrap.store_members(&self.membership, &mut self.records);
     }
 }

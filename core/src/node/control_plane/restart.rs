@@ -83,15 +83,14 @@ impl Restart {
         Some(ExpectedEndpoints { deadlines, all_until: None })
     }
 
-    /// Marks the storage of a single server. Returns whether the records may have changed.
-    pub(super) fn mark_single(&self, records: &mut records::Machine) -> bool {
+    /// Marks the storage of a single server.
+    pub(super) fn mark_single(&self, records: &mut records::Machine) {
         let needs_mark = matches!(self.0, Role::SingleWithStorage { has_seeds: false, .. })
             && !is_marked_single(records);
         if needs_mark {
             // Without the mark, the next start with seeds merely waits for them.
             _ = records.put(Kind::LOCAL, SINGLE_KEY, &[], NEVER_EXPIRES);
         }
-        needs_mark
     }
 }
 
@@ -118,15 +117,12 @@ impl ExpectedEndpoints {
     }
 }
 
-/// Records that the node has met another node, which may later have newer records. Returns whether
-/// the records have changed.
-pub(super) fn unmark_single(records: &mut records::Machine) -> bool {
-    let is_marked = is_marked_single(records);
-    if is_marked {
+/// Records that the node has met another node, which may later have newer records.
+pub(super) fn unmark_single(records: &mut records::Machine) {
+    if is_marked_single(records) {
         let deleted = records.delete(Kind::LOCAL, SINGLE_KEY);
         debug_assert!(deleted.is_ok(), "a tombstone needs no more space");
     }
-    is_marked
 }
 
 fn is_marked_single(records: &records::Machine) -> bool {
@@ -161,9 +157,12 @@ mod tests {
         let storage = Some(StoredState::new(UnixTime::from_unix(1), Vec::new(), Vec::new()));
         let restart = Restart::new(&NodeConfig { seeds: Vec::new(), storage, ..member_config() });
         let mut records = empty_records();
-        assert!(restart.mark_single(&mut records));
-        assert!(!restart.mark_single(&mut records));
-        assert!(unmark_single(&mut records));
+        restart.mark_single(&mut records);
+        assert!(is_marked_single(&records));
+        let stored = records.summary();
+        restart.mark_single(&mut records);
+        assert_eq!(records.summary(), stored);
+        unmark_single(&mut records);
         assert!(!is_marked_single(&records));
     }
 }

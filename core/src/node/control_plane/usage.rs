@@ -60,8 +60,7 @@ impl Usage {
         self.ledger.add(now, unix_time, batch, registry);
     }
 
-    /// Writes the usage that is due, and this node's watermark. The caller must then pump the
-    /// records.
+    /// Writes the usage that is due, and this node's watermark.
     pub(super) fn write_due(
         &mut self,
         io: &mut Io,

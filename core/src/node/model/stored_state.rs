@@ -106,15 +106,14 @@ impl StoredState {
     }
 }
 
-/// Records what the stored rules mean. Returns whether the records may have changed.
-pub(in crate::node) fn store_level(records: &mut records::Machine, is_level_three: bool) -> bool {
+/// Records what the stored rules mean.
+pub(in crate::node) fn store_level(records: &mut records::Machine, is_level_three: bool) {
     let value = if is_level_three { LEVEL_THREE_VALUE } else { NO_LEVEL_VALUE };
     let is_changed = records.get(Kind::LOCAL, LEVEL_THREE_KEY).is_none_or(|old| *old != *value);
     if is_changed {
         // If the records are full, the next start tries again.
         _ = records.put(Kind::LOCAL, LEVEL_THREE_KEY, value, NEVER_EXPIRES);
     }
-    is_changed
 }
 
 fn local_record<'a>(records: &'a [Record], key: &[u8]) -> Option<&'a Record> {

@@ -221,7 +221,7 @@ impl Membership {
     }
 
     /// Passes the queued actions to the driver.
-    pub(super) fn flush(&mut self, io: &mut Io) {
+    fn flush(&mut self, io: &mut Io) {
         while let Some(action) = self.actions.pop_front() {
             io.push(action);
         }

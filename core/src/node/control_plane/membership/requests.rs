@@ -38,12 +38,13 @@ impl Membership {
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
     pub(in crate::node::control_plane) fn pull_records(
         &mut self,
-        now: Instant,
+        io: &mut Io,
         request: records::Request,
     ) -> bool {
         let Some(peer) = self.peers.get(&request.to) else { return false };
         let purpose = Purpose::PullRecords(request.to, request.encode());
-        self.start_peer_request(now, purpose, peer.addr, now + self.sync_timeout);
+        let due = io.now() + self.sync_timeout;
+        self.send_request(io, purpose, peer.addr, due);
         true
     }
 
