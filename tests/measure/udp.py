@@ -248,7 +248,7 @@ def idle_memory(args: argparse.Namespace, kind: int, echo_port: int) -> list[flo
         # The first flows pay for code and for shared buffers.
         (before, few), (after, many) = usage_after(100), usage_after(args.idle)
         if many - few < args.idle:
-            sys.exit(f"udp.py: only {many - few} of {args.idle} stayed open: see the limits in docs/udp.md")
+            sys.exit(f"udp.py: only {many - few} of {args.idle} stayed open: see the limits in docs/ports.md#udp-services")
         return [(new - old) / args.idle for old, new in zip(before, after, strict=True)]
 
 

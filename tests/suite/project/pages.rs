@@ -28,10 +28,12 @@ use std::thread;
 
 /// The prefixes of long-running commands, each with the text that the command prints when it is
 /// ready.
-const STAYING: [(&str, &str); 6] = [
+const STAYING: [(&str, &str); 8] = [
     ("pico server", r#""ready""#),
     ("pico agent", " online "),
     ("pico http", " online "),
+    ("pico tcp", " online "),
+    ("pico udp", " online "),
     ("pico forward", r#""forwarding""#),
     ("pico cluster", "quit"),
     ("python3 -m http.server", "Serving"),
