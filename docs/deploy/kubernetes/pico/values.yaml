@@ -23,7 +23,7 @@ server:
   # `helm install` sets cluster.name to RELEASE.NAMESPACE, and upgrades keep the name. With
   # `helm template` or Argo CD, the name is `pico` unless you set it here.
   config: {}
-  # For each port, a list of rules that accept tokens from identity providers (docs/oidc.md).
+  # For each port, a list of rules that accept tokens from identity providers (docs/tokens.md#tokens-from-an-identity-provider-oidc).
   tokenRules:
     upstream: []
     proxy: []
