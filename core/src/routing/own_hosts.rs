@@ -45,6 +45,38 @@ impl OwnHosts<'_> {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"x-forwarded-server"));
     }
 
+    /// Makes both headers canonical, once [`Self::replace_foreign_hosts`] has run.
+    ///
+    /// Many other hosts select the endpoint too, such as `NAME.localhost` or its own name with
+    /// another port. A web server does not know them, and would answer with its default site.
+    pub(crate) fn canonicalize_hosts(&self, fields: &mut Fields, is_known: IsKnown<'_>) {
+        let Some(public) = self.public else { return };
+        for (key, name) in [("host", "Host"), ("x-forwarded-host", "X-Forwarded-Host")] {
+            let host = fields.get(key).unwrap_or_default();
+            if self.is_canonical(host) {
+                continue;
+            }
+            let canonical = match normalize(host) {
+                Some(own) if self.contains(host) => format!("{own}{}", public.explicit_port()),
+                Some(_) | None => self.substitute(host, is_known),
+            };
+            fields.set(name.as_bytes(), canonical.as_bytes());
+        }
+    }
+
+    /// Returns whether a host that selects the endpoint is written as in one of its public URLs,
+    /// with or without the port.
+    #[inline]
+    pub(crate) fn is_canonical(&self, host: &[u8]) -> bool {
+        let Some(public) = self.public else { return false };
+        // A default public URL has the listener's port, which a router can publish as 443.
+        let name = host.strip_suffix(public.explicit_port().as_bytes()).unwrap_or(host);
+        // Only a custom domain needs a lookup.
+        public.is_host_of(self.endpoint, name)
+            || normalize(name).is_some_and(|normal| normal.as_bytes() == name)
+                && self.contains(name)
+    }
+
     /// Returns whether a host, which can have a port, is the endpoint's public host name or one of
     /// its custom domains.
     pub(crate) fn contains(&self, host: &[u8]) -> bool {

@@ -100,6 +100,12 @@ impl Admission {
         has_forwarded_address(head) && !self.proxies().is_trusted_proxy(peer)
     }
 
+    /// Returns whether a request comes from the node's machine. A local proxy must not make its
+    /// clients look local, so a forwarded request never counts as local.
+    pub(in crate::node) fn is_client_local(&self, head: &RequestHead) -> bool {
+        self.is_peer_local && !has_forwarded_address(head)
+    }
+
     /// Returns whether a request from `peer` to the address `local` has the grant of a trial server.
     /// A proxy on the same machine must not pass that grant on to its clients.
     #[inline]
@@ -194,7 +200,7 @@ pub(in crate::node) fn is_own_machine(peer: IpAddr, local: Option<SocketAddr>) -
     peer.is_loopback() || local.is_some_and(|local| local.ip().to_canonical() == peer)
 }
 
-pub(super) fn has_forwarded_address(head: &RequestHead) -> bool {
+fn has_forwarded_address(head: &RequestHead) -> bool {
     let names = ["x-forwarded-for", "forwarded", "x-real-ip"];
     names.iter().any(|name| head.fields.get(name).is_some())
 }

@@ -3,8 +3,8 @@
 
 use super::Admission;
 use crate::protocols::head::{Fields, RequestHead};
-use crate::routing::EndpointId;
 use crate::routing::own_hosts::OwnHosts;
+use crate::routing::{EndpointId, host_of};
 
 impl Admission {
     /// Returns whether a cache could store the response of `endpoint` under another endpoint's URL.
@@ -19,14 +19,29 @@ impl Admission {
         hosts.any(|host| own_hosts.selects_other(host, &|name| self.is_known_endpoint(name)))
     }
 
+    /// Returns whether any client may pass on the host with which it has selected `endpoint`.
+    #[inline]
+    pub(in crate::node) fn has_own_host(&self, endpoint: &EndpointId, head: &RequestHead) -> bool {
+        if self.config.public_url.is_none() {
+            return !self.snapshot.rules.hosts.has_wildcard(endpoint);
+        }
+        host_of(head).is_ok_and(|host| self.own_hosts(endpoint).is_canonical(host))
+    }
+
     /// Replaces the hosts of a forwarded request that the service of `endpoint` must not receive.
+    /// A client on the node's machine may use any host that selects the endpoint.
     pub(in crate::node) fn replace_foreign_hosts(
         &self,
         endpoint: &EndpointId,
         fields: &mut Fields,
+        is_client_local: bool,
     ) {
-        self.own_hosts(endpoint)
-            .replace_foreign_hosts(fields, &|name| self.is_known_endpoint(name));
+        let own_hosts = self.own_hosts(endpoint);
+        let is_known = |name: &str| self.is_known_endpoint(name);
+        own_hosts.replace_foreign_hosts(fields, &is_known);
+        if !is_client_local {
+            own_hosts.canonicalize_hosts(fields, &is_known);
+        }
     }
 
     fn own_hosts<'a>(&'a self, endpoint: &'a EndpointId) -> OwnHosts<'a> {

@@ -1,7 +1,6 @@
 //! Validates the request with which an agent registers an endpoint.
 
 use super::Admission;
-use super::endpoint::has_forwarded_address;
 use crate::access::auth::Token;
 use crate::basics::reason::Reason;
 use crate::cluster::history::AgentReport;
@@ -78,11 +77,9 @@ impl Admission {
         self.draining.then(|| registered_endpoint(head))?.ok().map(|(key, _)| key)
     }
 
-    /// Returns whether `port` refuses an agent because the agent is on another machine. A local
-    /// proxy must not make its clients look local, so a forwarded request never counts as local.
+    /// Returns whether `port` refuses an agent because the agent is on another machine.
     pub(in crate::node) fn refuses_remote_agent(&self, port: Port, head: &RequestHead) -> bool {
-        let is_local = self.is_peer_local && !has_forwarded_address(head);
-        !is_local && self.config.local_agent_ports.contains(&port)
+        !self.is_client_local(head) && self.config.local_agent_ports.contains(&port)
     }
 
     /// Validates an agent's registration request. The token is checked separately.

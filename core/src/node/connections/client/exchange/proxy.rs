@@ -87,16 +87,16 @@ impl Exchange {
         if let Some(token) = token {
             token.remove_from(&mut head.fields);
         }
+        let has_own_host =
+            *vary == Vary::Nothing && client.admission.has_own_host(&endpoint, &head);
+        // The rewrite removes the headers that reveal a local proxy.
+        let is_local = !has_own_host && client.admission.is_client_local(&head);
         forward::rewrite_request(&mut head, &context);
-        // A host that has selected the endpoint is its own, except for the stricter rules of
-        // wildcards. Only a trusted proxy can name a second host.
+        // Only a trusted proxy can name a second host.
         let has_second_host = context.is_trusted_proxy
             && head.fields.get("x-forwarded-host") != head.fields.get("host");
-        if *vary != Vary::Nothing
-            || has_second_host
-            || client.admission.snapshot.rules.hosts.has_wildcard(&endpoint)
-        {
-            client.admission.replace_foreign_hosts(&endpoint, &mut head.fields);
+        if !has_own_host || has_second_host {
+            client.admission.replace_foreign_hosts(&endpoint, &mut head.fields, is_local);
         }
         if let Some(admitted) = &call.admitted {
             admitted.forwarded.write(&mut head.fields);
