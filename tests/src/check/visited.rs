@@ -109,13 +109,7 @@ fn excuse(
         // A datagram has no connection to its node, and joins a flow that may be much older.
         path.excuse(run, None).or_else(|| path.nearby_fault(run))
     } else {
-        // A node that lacks a custom domain has no route for it, and responds with 400.
-        let lacks_domain = record.status == Some(400)
-            && !has_arrived
-            && !matches!(record.visit.host, HostName::Own(_));
-        let failure =
-            if lacks_domain { Failure::Refused } else { Failure::of(record.status, has_arrived) };
-        path.excuse(run, has_failed.then_some(failure))
+        path.excuse(run, has_failed.then(|| Failure::of(record.status, has_arrived)))
     };
     fault
         .or_else(|| visit.outdated_tunnel(run, site).filter(|_| is_admitted))

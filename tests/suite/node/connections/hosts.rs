@@ -157,6 +157,15 @@ fn removed_domain_selects_nothing_even_on_an_open_connection() {
 }
 
 #[test]
+fn node_that_may_lack_a_domain_lets_the_client_retry() {
+    let site = &mut Deployment::new(3);
+    site.crash_and_start(&[0, 1, 2], &[0]);
+    assert_eq!(site.visit("GET blog.example.org", ""), 503);
+    site.crash_and_start(&[], &[1]);
+    assert_eq!(site.visit("GET blog.example.org", ""), 400);
+}
+
+#[test]
 fn without_a_public_url_only_the_hosts_of_known_endpoints_are_replaced() {
     let site = &mut deploy(|config| config.public_url = None);
     let gone = site.start(listener("acme-gone", "public"));

@@ -33,6 +33,14 @@ pub(in crate::node) enum Refusal {
     ByList(Box<Violation>),
 }
 
+impl Refusal {
+    /// The refusal of every client by a pending node.
+    pub(in crate::node) const NOT_READY: Self = Self::WithMessage(
+        Reason::Overloaded,
+        "this node is not ready, and admits nobody until it has its access rules; retry the request",
+    );
+}
+
 impl Admission {
     /// Returns the node's own response if the request is for the ACME challenge path of a name with
     /// an automatic certificate.
@@ -136,7 +144,7 @@ impl Admission {
         is_tcp: bool,
     ) -> Result<(), Refusal> {
         if self.snapshot.registry.is_pending {
-            Err(Refusal::WithMessage(Reason::Overloaded, NOT_READY_MESSAGE))
+            Err(Refusal::NOT_READY)
         } else if self.snapshot.registry.is_endpoint_suspended(endpoint) {
             Err(Refusal::WithMessage(Reason::Forbidden, SUSPENDED_MESSAGE))
         } else if !is_tcp && self.snapshot.rules.is_passthrough(endpoint) {
@@ -205,6 +213,4 @@ fn has_forwarded_address(head: &RequestHead) -> bool {
     names.iter().any(|name| head.fields.get(name).is_some())
 }
 
-const NOT_READY_MESSAGE: &str =
-    "this node has not received the cluster's access rules yet; retry the request";
 const SUSPENDED_MESSAGE: &str = "the server's operator has suspended this endpoint";

@@ -444,16 +444,20 @@ fn handle_missing_endpoint(
     visit: &mut Option<LoginRoute>,
     own_response: &mut Option<Box<Reply>>,
 ) -> Interruption {
-    let is_open = !admission.snapshot.registry.is_pending
-        && !admission.config.token_ports.contains(&Port::Proxy);
+    let is_pending = admission.snapshot.registry.is_pending;
+    let is_open = !is_pending && !admission.config.token_ports.contains(&Port::Proxy);
     let is_answered =
         is_open && reason == Reason::MissingEndpoint && head.method == Method::OPTIONS;
     let answer = own_response.take().filter(|_| is_answered).map(Interruption::Respond);
-    let refusal = if reason == Reason::MissingEndpoint && admission.config.public_url.is_some() {
-        Refusal::WithMessage(reason, UNKNOWN_HOST_MESSAGE)
-    } else {
-        Refusal::Plain(reason)
-    };
+    let refusal =
+        if is_pending && matches!(reason, Reason::MissingEndpoint | Reason::InvalidEndpoint) {
+            // The host can be a custom domain that the node has not received yet.
+            Refusal::NOT_READY
+        } else if reason == Reason::MissingEndpoint && admission.config.public_url.is_some() {
+            Refusal::WithMessage(reason, UNKNOWN_HOST_MESSAGE)
+        } else {
+            Refusal::Plain(reason)
+        };
     login::intercept_login_path(visit).err().or(answer).unwrap_or(Interruption::Refuse(refusal))
 }
 
