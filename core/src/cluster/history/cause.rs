@@ -65,7 +65,7 @@ causes! {
     Disconnected = 13, "disconnected_by_operator", "an operator disconnected the agent", None;
     QuotaExceeded = 14, "quota_exceeded", "a quota was exceeded",
         Some("stop other agents, or raise the limits in upstream.quota or of the tenant");
-    Overloaded = 15, "overloaded", "the node was overloaded or could not verify tokens", None;
+    Overloaded = 15, "overloaded", "the node was not ready, was overloaded or could not verify the token", None;
     ProtocolError = 16, "protocol_error", "the tunnel protocol was violated",
         Some("check for a proxy that modifies WebSocket traffic, and upgrade the agent");
     CertificateRejected = 17, "certificate_rejected", "the agent rejected the node's certificate",

@@ -31,10 +31,13 @@ pub struct CredentialCheck<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum CredentialError {
     /// The token is not that of any credential.
-    #[error("the credential is damaged, or belongs to another cluster")]
+    #[error("the credential is damaged, belongs to another cluster, or was lost with the state")]
     Unknown,
-    /// The credential may exist on other nodes.
-    #[error("this node has not received the credential yet; retry later")]
+    /// The node may lack any credential.
+    #[error("this node is not ready, and admits nobody until it has its state; see pico status")]
+    NotReady,
+    /// The credential is so new that it may exist on other nodes.
+    #[error("the credential has not arrived from another node yet, or was lost with the state")]
     NotYetReplicated,
     /// The credential or its tenant was deleted.
     #[error("the credential was deleted")]
@@ -61,7 +64,7 @@ impl CredentialCheck<'_> {
     pub fn verify(&self, token: &[u8]) -> Result<Principal, CredentialError> {
         let Claims { tenant, id, issued, own_private_only } =
             Claims::read(token).ok_or(CredentialError::Unknown)?;
-        let registry = self.registry.ok_or(CredentialError::NotYetReplicated)?;
+        let registry = self.registry.ok_or(CredentialError::NotReady)?;
         let key = credential_prefix(&tenant) + &id;
         // The errors do not depend on the tenant, so a made-up token reveals no tenant's name.
         let Some(credential) = registry.credentials.get(&key) else {
@@ -121,7 +124,9 @@ impl From<CredentialError> for TokenError {
     fn from(error: CredentialError) -> Self {
         match error {
             CredentialError::Suspended => Self::TenantSuspended,
-            CredentialError::NotYetReplicated => Self::Other(Reason::VerifierUnavailable),
+            CredentialError::NotReady | CredentialError::NotYetReplicated => {
+                Self::Other(Reason::VerifierUnavailable)
+            }
             CredentialError::Unknown
             | CredentialError::Deleted
             | CredentialError::Expired

@@ -11,6 +11,7 @@ use crate::node::management_kit::{UNIX, backup, call, exchange, managed, ok, res
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
+use pico_core::internal::management::{CredentialCheck, CredentialError, Registry};
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
@@ -914,4 +915,25 @@ fn refused_agents_are_not_listed_as_failed_requests() {
     let client = rig.accept(0, Port::Proxy);
     rig.receive(client, request(&token).as_bytes());
     assert_eq!(ok(&mut rig, "GET /status/failures", "")["requests"][0]["status"], 401);
+}
+
+#[test]
+fn node_that_is_not_ready_does_not_blame_the_credential() {
+    let rig = &mut node(0, &ALL);
+    let (token, _) = create(rig, "");
+    let emptied = Registry::default();
+    for (registry, age, expected) in [
+        (None, 300, CredentialError::NotReady),
+        (Some(&emptied), 0, CredentialError::NotYetReplicated),
+        (Some(&emptied), 300, CredentialError::Unknown),
+    ] {
+        let check = CredentialCheck {
+            registry,
+            revocations: &rig.revocations,
+            port: Port::Upstream,
+            now: UNIX + age,
+            is_recheck: false,
+        };
+        assert_eq!(check.verify(token.as_bytes()).err(), Some(expected));
+    }
 }
