@@ -99,6 +99,18 @@ fn reports_follow_the_agents_declaration() {
 }
 
 #[test]
+fn port_is_listed_as_failed_while_its_agent_runs_without_the_flag() {
+    let mut site = Deployment::new(1);
+    let agent = site.start(listener(DB, "tcp port"));
+    for (flags, status) in [("tcp", "failed"), ("tcp port", "active"), ("tcp", "failed")] {
+        site.reload(agent, listener(DB, flags));
+        site.pass(GOSSIP_TIME);
+        assert_eq!(site.ok("GET /ports", "")["ports"][0]["status"], status, "{flags}");
+    }
+    assert_eq!(site.ok("POST /ports", r#"{"endpoint": "acme-db"}"#)["status"], "active");
+}
+
+#[test]
 fn only_an_explicit_request_grants_a_protocol_and_no_agent_takes_that_back() {
     let rig = &mut ported(0, 100);
     let port = request(rig, "tcp");

@@ -400,7 +400,8 @@ fn to_api(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Por
         let keys =
             keys.iter().filter(|key| target.protocols().any(|protocol| protocol == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
-        problem = unreachable_reason(tx, port, &reservation, &id);
+        problem = unreachable_reason(tx, port, &reservation, &id)
+            .or_else(|| missing_flag_reason(tx, target));
         view.protocols = protocol_names(target);
         view.agent_protocols = target.agent_protocols.iter().cloned().collect();
         view.endpoint = Some(target.endpoint.clone());
@@ -444,6 +445,25 @@ fn unreachable_reason(
     } else {
         bind_failure_message(number, live_bind_failures(&tx.index.ports, nodes))
     }
+}
+
+/// Returns why a port rejects all clients, if its agents now run without asking for it.
+fn missing_flag_reason(tx: &Transaction<'_>, target: &Target) -> Option<String> {
+    // The agent that sends the request is about to declare the port.
+    if tx.command.head.fields.get(PUBLIC_PORT_HEADER).is_some() {
+        return None;
+    }
+    let id = &target.endpoint;
+    let lacks_flag = |protocol| {
+        let agents = tx.node.access.agents_of(id, protocol);
+        target.is_of_agent(protocol) && agents != Agents::Offline && !agents.is_declared(protocol)
+    };
+    let is_closed = target.protocols().all(lacks_flag);
+    is_closed.then(|| {
+        format!(
+            "the port rejects all clients, because the agent of {id} runs without --public-port"
+        )
+    })
 }
 
 fn bind_failure_message<'a>(
