@@ -170,6 +170,12 @@ fn lifting_a_ban_needs_confirmation() {
         assert_eq!(deny("192.0.2.7, 198.51.100.7"), 200);
         assert_eq!(deny("192.0.2.0/24, 198.51.100.7"), 200);
         assert_eq!(deny("192.0.2.0/25, 198.51.100.7"), 409);
+        let body = r#"{"deny-networks": "192.0.2.0/24"}"#;
+        let (status, refusal) = site.call(&format!("PUT /rules/{name}"), body);
+        assert!(
+            status == 409 && refusal["warnings"].to_string().contains("198.51.100.7"),
+            "{refusal}"
+        );
     }
 }
 

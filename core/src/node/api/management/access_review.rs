@@ -30,7 +30,13 @@ pub(super) fn check(
         if let Some(first) = changes.listed.first().filter(|_| changes.has_side_effects) {
             // One confirmation accepts the doubts too, so the refusal must list them.
             let cause = format!("this request would widen access: {first}");
-            let error = Error::confirmation_required(&cause, &tx.doubts);
+            let mut warnings = tx.doubts.clone();
+            // The changes do not name the networks that a denylist loses.
+            let all = changes.warnings.codes.iter().zip(&changes.warnings.texts);
+            for (code, text) in all.filter(|(code, _)| *code == "networks_unbanned") {
+                warnings.add(code, [text]);
+            }
+            let error = Error::confirmation_required(&cause, &warnings);
             return Err(error.with_fields(to_fields(&changes)));
         }
     }
