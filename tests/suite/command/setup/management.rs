@@ -65,7 +65,9 @@ fn command_that_changes_nothing_says_so(on: &'static Runtime) {
     let says_so = |command: &str| {
         let run = host.run(command);
         assert_eq!(run.code, Some(0), "{run:?}");
-        run.err.contains("nothing changed")
+        let is_unchanged = run.err.contains("nothing changed");
+        assert!(!(is_unchanged && run.out.contains("Deleted")), "{run:?}");
+        is_unchanged
     };
     let twice = |command: &str| assert!(!says_so(command) && says_so(command), "{command}");
     twice("tenant create acme");

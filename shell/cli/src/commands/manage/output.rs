@@ -70,7 +70,8 @@ pub(super) fn delete_object(
     if !existed {
         warn(&format!("nothing changed, because {what} was already deleted"));
     }
-    print(matches, &response, &format!("Deleted {}.", log::escape(what)))?;
+    let outcome = if existed { "Deleted" } else { "Did not find" };
+    print(matches, &response, &format!("{outcome} {}.", log::escape(what)))?;
     Ok(response)
 }
 
