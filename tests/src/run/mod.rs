@@ -50,6 +50,7 @@ pub use stats::{ClusterStats, GossipStats, Reconnection};
 pub use tls::HANDSHAKES;
 pub use tokens::Credentials;
 pub use tunnels::{Tunnel, Tunnels};
+pub(crate) use views::Company;
 
 use crate::actors::{Balancer, CLUSTER_PATHS, Client, Record, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
@@ -480,6 +481,7 @@ impl Run {
         }
         self.observe_tunnels();
         self.observe_views();
+        self.observe_companies();
         self.disruptions.take();
         let mut checkers = core::mem::take(&mut self.checkers);
         self.violation = checkers.iter_mut().find_map(|checker| {

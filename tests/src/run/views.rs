@@ -4,15 +4,17 @@
 //! excuses its requests only after a fault or a start.
 
 use super::{Instance, Run, at};
+use crate::case::{Member, Role};
 use crate::check::gossipers;
 use crate::kernel::MachineId;
+use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::directory::Replica;
 use pico_core::gossip::{Machine, State};
 use pico_core::node::ControlPlane;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The observations of all nodes, each identified by its control plane.
 #[derive(Debug, Default)]
@@ -21,7 +23,18 @@ pub(crate) struct Views {
     /// Since when a draining node has listed no peer that stays.
     last_since: BTreeMap<MachineId, Instant>,
     peers: BTreeMap<(MachineId, MachineId), Peer>,
+    companies: BTreeMap<MachineId, Company>,
     last_update: Instant,
+}
+
+/// The nodes that a ready process considers live, including itself.
+#[derive(Debug)]
+pub(crate) struct Company {
+    pub(crate) hosts: BTreeSet<Member>,
+    /// When the hosts last changed.
+    pub(crate) since: Instant,
+    /// A host that has restarted under another name counts twice, until its old name is dead.
+    pub(crate) node_count: usize,
 }
 
 /// One node's view of another node.
@@ -44,6 +57,11 @@ impl Views {
     /// that appears after the ports have closed changes nothing.
     pub(crate) fn last_since(&self, node: &Instance) -> Option<Instant> {
         self.last_since.get(&node.machines[0]).copied()
+    }
+
+    /// Returns the latest company of a node that has been ready, in a case with disks.
+    pub(crate) fn company(&self, node: &Instance) -> Option<&Company> {
+        self.companies.get(&node.machines[0])
     }
 
     /// Returns whether `node` listed `other` as alive throughout a period.
@@ -108,6 +126,34 @@ impl Run {
             }
         }
         self.views = views;
+    }
+
+    /// Records which nodes each ready node considers live.
+    pub(super) fn observe_companies(&mut self) {
+        if !self.case.shape.disk {
+            return;
+        }
+        let mut companies = core::mem::take(&mut self.views.companies);
+        for node in gossipers::running(self) {
+            let Some(gossip) = self.gossip(node) else { continue };
+            if self.views.ready_at(node).is_none() || !gossip.me().state.is_live() {
+                continue;
+            }
+            let live = || gossip.members().filter(|member| member.state.is_live());
+            let mut hosts: BTreeSet<_> =
+                live().filter_map(|peer| self.node_host_at(peer.addr.ip())).collect();
+            hosts.insert(node.member);
+            let unchanged = companies.get(&node.machines[0]).filter(|known| known.hosts == hosts);
+            let since = unchanged.map_or(self.world.now(), |known| known.since);
+            let node_count = live().count() + 1;
+            companies.insert(node.machines[0], Company { hosts, since, node_count });
+        }
+        self.views.companies = companies;
+    }
+
+    /// Returns the host of the nodes that have this address.
+    pub(crate) fn node_host_at(&self, ip: IpAddr) -> Option<Member> {
+        self.instances.of(Role::Node).map(|node| node.member).find(|host| host.ip() == ip)
     }
 
     /// Records the draining nodes that know no peer that stays. This also runs at each signal,
