@@ -1,6 +1,7 @@
 //! Decides whether something explains that a request had no [route](super::routes).
 
 use super::disruptions::{self, Disruption, Effect, RECOVERY_MAX, RECOVERY_MIN, TRANSIT, earlier};
+use super::recovered::last_company;
 use super::routes::Destination;
 use super::{Excuse, gossipers};
 use crate::actors::CONNECT;
@@ -187,7 +188,8 @@ impl Outage<'_> {
 }
 
 /// Returns from when a node can become ready. A node that may lack the cluster's rules waits until a
-/// ready peer runs, or else all the nodes that it needs do, as they must after `heal`.
+/// ready peer runs, or all the nodes that it needs do, as they must after `heal`. After a crash, a
+/// majority is enough.
 fn joinable_from(run: &Run, node: &Instance) -> Instant {
     if run.case.shape.nodes == 1 {
         return node.started;
@@ -205,14 +207,31 @@ fn joinable_from(run: &Run, node: &Instance) -> Instant {
     if node.started < Instant::ZERO + shape.node_added_at.0 {
         seeds.retain(|seed| Some(*seed) != shape.added_node());
     }
-    let runs_from = |seed: &Member, from: Instant| {
-        nodes().any(|other| {
-            other.member == *seed && other.started <= from && other.serves_until(from + startup)
-        })
+    let is_enough = |from: &Instant| {
+        let runs =
+            |other: &&Instance| other.started <= *from && other.serves_until(*from + startup);
+        let running: Vec<_> = nodes().filter(runs).collect();
+        seeds.iter().all(|seed| running.iter().any(|other| other.member == *seed))
+            || has_majority(run, node, &running)
     };
     let starts = nodes().map(|other| other.started).filter(|start| *start >= node.started);
-    let complete = starts.filter(|start| seeds.iter().all(|seed| runs_from(seed, *start)));
+    let complete = starts.filter(is_enough);
     ready.chain(complete).fold(node.started.max(Instant::ZERO + run.case.heal.0), Instant::min)
+}
+
+/// Returns whether `running` has a majority of the nodes that were live when `node` crashed. A node
+/// that was alone is its own majority, and the others need a seed to find each other.
+fn has_majority(run: &Run, node: &Instance, running: &[&Instance]) -> bool {
+    let Some((company, false)) = last_company(run, node) else { return false };
+    if company.node_count == 1 {
+        return true;
+    }
+    let has_returned_with_state = |other: &&&Instance| {
+        company.hosts.contains(&other.member) && last_company(run, other).is_some()
+    };
+    let returned = running.iter().filter(has_returned_with_state).count();
+    let seeds = run.seeds();
+    2 * returned > company.node_count && running.iter().any(|other| seeds.contains(&other.member))
 }
 
 fn lifetime(process: &Instance) -> Range<Instant> {
@@ -222,3 +241,48 @@ fn lifetime(process: &Instance) -> Range<Instant> {
 /// How much later than a new cluster its agents can be online. The nodes refuse agents for up to
 /// 3 s, and the third attempt is followed by a delay of up to 8 s, of which the startup time has 2.
 const FIRST_BACKOFF: Duration = Duration::from_secs(6);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::case::Case;
+    use crate::kernel::Trace;
+
+    /// Runs three nodes with these faults. Asserts that the restarted `node-0` is due from the
+    /// restart of the node with the index `last_needed`.
+    fn assert_due_with(last_needed: usize, faults: &[&str]) {
+        let text = format!(
+            "shape: {{ nodes: 3, workers: 1, agents: 1, endpoints: 1, clients: 1, disk: true }}\n\
+             load: {{ requests: 0, late: 0 }}\nwarm-up: 10s\nheal: 90s\nfaults: [{}]",
+            faults.join(", ")
+        );
+        let mut run = Run::new(Case::parse(&text).expect("the case is valid"), Trace::default());
+        run.run_fault_phase();
+        assert_eq!(run.violation(), None);
+        let node = |at| run.instances.current(Member { role: Role::Node, at }).expect("it runs");
+        assert_eq!(joinable_from(&run, node(0)), node(last_needed).started);
+    }
+
+    #[test]
+    fn crashed_node_is_due_once_a_majority_runs() {
+        assert_due_with(
+            1,
+            &[
+                "{ fault: crash, who: node-0, at: 15s, back: 5s }",
+                "{ fault: crash, who: node-1, at: 15s, back: 25s }",
+                "{ fault: crash, who: node-2, at: 15s, back: 60s }",
+            ],
+        );
+    }
+
+    #[test]
+    fn crashed_node_that_was_alone_is_due_at_once() {
+        assert_due_with(
+            0,
+            &[
+                "{ fault: crash, who: 'node-1,node-2', at: 15s, back: 60s }",
+                "{ fault: crash, who: node-0, at: 45s, back: 5s }",
+            ],
+        );
+    }
+}
