@@ -16,6 +16,7 @@ pub(super) mod ports;
 pub(super) mod problems;
 pub(super) mod reached_limits;
 mod recovery;
+mod revoked_credentials;
 mod scopes;
 mod status;
 mod traffic;
