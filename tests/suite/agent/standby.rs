@@ -1,8 +1,8 @@
 //! When an agent gives up its endpoint instead of opening it by accident (`spec/precedence.md`).
 
-use crate::agent::kit::{Node, Rig, SERVER, with_tunnels};
+use crate::agent::kit::{Node, Rig, SERVER, SERVICE, with_tunnels};
 use pico_core::agent::Options;
-use pico_core::internal::agent::AccessReport;
+use pico_core::internal::agent::{AccessReport, AgentRun};
 use pico_core::log_event::LogEvent;
 use std::time::Duration;
 
@@ -45,6 +45,27 @@ fn displaced_agent_neither_reconnects_nor_exits() {
     assert!(rig.dials.is_empty() && !rig.done);
     rig.drain();
     assert!(rig.done && !rig.agent.failed());
+}
+
+#[test]
+fn only_a_superseded_agent_closes_its_websockets() {
+    let older = AgentRun { machine: 1, started: 1, credentials: 1, source: 1 };
+    for run in [Some(older), None] {
+        let (mut rig, mut node) = connect(|options| options.run = run);
+        report(&mut rig, &mut node, "serving");
+        let call = node.call(&mut rig, "GET", &[("Upgrade", "websocket")], false);
+        let service = rig.dialed(SERVICE);
+        rig.connect(service);
+        rig.receive(
+            service,
+            b"HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+        );
+        node.pump(&mut rig);
+        assert_eq!(node.heard(call), ["101"]);
+        report(&mut rig, &mut node, "standby");
+        rig.pass([&mut node], 5);
+        assert_eq!(rig.closed.contains(&service), run.is_some());
+    }
 }
 
 #[test]

@@ -154,3 +154,35 @@ static NAMED: Mutex<BTreeMap<PathBuf, VecDeque<Version>>> = Mutex::new(BTreeMap:
 
 /// The number of files to remember for one path, which is two months of daily log rotation.
 const VERSIONS_MAX: usize = 64;
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+    use std::fs::{self, File};
+
+    #[test]
+    fn cached_list_follows_every_change_of_the_hidden_paths() {
+        let folder = std::env::temp_dir().join(format!("pico-hidden-{}", std::process::id()));
+        let path = |name: &str| folder.join(name);
+        let is_hidden =
+            |name: &str| HiddenFiles::current().has_file(&path(name).metadata().unwrap());
+        fs::create_dir_all(path("profiles")).unwrap();
+        // The next change of the directory must not fall into the same tick of the clock.
+        File::open(path("profiles")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        hide(&path("token"));
+        hide(&path("profiles"));
+        // A missing file appears, is replaced, and a directory gets an entry.
+        for (name, hidden) in [("first", "token"), ("second", "token"), ("third", "profiles/a")] {
+            fs::write(path(name), name).unwrap();
+            assert!(!is_hidden(name), "{name}");
+            fs::hard_link(path(name), path("new")).unwrap();
+            fs::rename(path("new"), path(hidden)).unwrap();
+            assert!(is_hidden(name) && is_hidden("first"), "{name}");
+        }
+        fs::write(path("users"), "").unwrap();
+        assert!(!is_hidden("users"));
+        hide(&path("users"));
+        assert!(is_hidden("users"));
+        fs::remove_dir_all(&folder).unwrap();
+    }
+}

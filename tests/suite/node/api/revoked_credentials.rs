@@ -9,6 +9,7 @@ use crate::node::deployment::Deployment;
 use crate::node::kit::Rig;
 use crate::node::kit::admin::response;
 use crate::node::management_kit::{UNIX, backup, call, ok, restore, send};
+use pico_core::auth::TokenName;
 use pico_core::host::Address;
 
 #[test]
@@ -92,6 +93,21 @@ fn revoking_a_credential_revokes_its_descendants_even_if_their_creators_are_dele
             assert_eq!(statuses, [401, 401, 401, 101, 101], "{deletes}");
         }
     }
+}
+
+#[test]
+fn revoking_an_invite_revokes_the_credentials_that_its_admin_token_has_created() {
+    let rig = &mut node(0, &ALL);
+    let (_, path) = create(rig, r#"{"scope": "manage"}"#);
+    let id = path.rsplit('/').next().unwrap();
+    let [created, unrelated] = [id, "other"].map(|token_id| {
+        rig.grant.as_mut().unwrap().id = Some(TokenName::new(token_id));
+        create_child(rig, &format!("admin-{token_id}")).0
+    });
+    let (grandchild, _) = create_child(rig, &created);
+    ok(rig, &format!("POST /revocations?token={id}"), "");
+    let statuses = [&created, &grandchild, &unrelated].map(|token| register(rig, "acme", token));
+    assert_eq!(statuses, [401, 401, 101]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 use crate::node::deployment::{Deployment, OFFICE, listener, status};
 use pico_core::agent::ListenerOptions;
+use pico_core::host::{ConnectionInfo, Port};
 use std::time::Duration;
 
 const PROXY: &str = "10.0.0.5:5";
@@ -55,6 +56,31 @@ fn forwarded_addresses_must_pass_the_allowlist_of_a_rule_or_an_agent() {
     }
     let mut requests = site.agents.iter().flat_map(|agent| &agent.requests);
     assert!(requests.all(|request| !request.contains("x-pico-")));
+}
+
+#[test]
+fn proxy_on_the_nodes_own_public_address_is_local() {
+    let site = &mut Deployment::new(1);
+    site.start(listener("acme-rule", ""));
+    site.ok("PUT /rules/acme-rule", RULE);
+    site.start(with_allowlist("acme-agent", ""));
+    for (node_address, header, expected) in [
+        ("192.0.2.7:443", "", 200),
+        ("192.0.2.7:443", FOR_STRANGER, 403),
+        ("[::ffff:192.0.2.7]:443", FOR_STRANGER, 403),
+        ("198.51.100.1:443", FOR_STRANGER, 200),
+    ] {
+        for name in ["acme-rule", "acme-agent"] {
+            let mut info = ConnectionInfo::default();
+            info.local = node_address.parse().ok();
+            let client = site.cluster.nodes[0].accept_from_with(0, Port::Proxy, OFFICE, info);
+            let request = format!("GET / HTTP/1.1\r\nhost: {name}.example.com\r\n{header}\r\n");
+            site.cluster.nodes[0].receive(client, request.as_bytes());
+            site.pass(Duration::from_millis(1));
+            let response = site.cluster.nodes[0].text(client);
+            assert_eq!(status(&response), expected, "{name} {node_address} {header}");
+        }
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use crate::node::deployment::with_storage;
 use crate::node::kit::admin::response;
-use crate::node::kit::{Cluster, Rig, add_cluster_key, default_config, seed};
+use crate::node::kit::{Agent, Cluster, Rig, add_cluster_key, default_config, seed};
 use crate::node::management_kit::{backup, call, managed, node, ok, send};
 use pico_core::host::{Address, Port};
 use pico_core::log_event::LogEvent;
@@ -47,6 +47,11 @@ impl Nodes {
 
     /// Starts nodes with new IDs, and waits until their joins are over.
     fn start(&mut self, nodes: &[usize]) {
+        self.boot(nodes);
+        self.cluster.pass(Duration::from_secs(12));
+    }
+
+    fn boot(&mut self, nodes: &[usize]) {
         for node in nodes {
             self.starts += 1;
             let mut config = self.configs[*node].clone();
@@ -57,9 +62,12 @@ impl Nodes {
             self.cluster.start(*node, with_storage(&config, records));
             let rig = self.cluster.nodes.remove(*node);
             self.cluster.nodes.insert(*node, managed(rig));
+            if !self.cluster.clocks.is_empty() {
+                let unix = self.cluster.unix().cast_unsigned();
+                self.cluster.nodes[*node].set_clock(unix);
+            }
             self.running.insert(*node);
         }
-        self.cluster.pass(Duration::from_secs(12));
     }
 
     /// Kills nodes at once, and waits until the others have noticed.
@@ -124,6 +132,31 @@ fn crashed_node_waits_for_a_majority_and_merges_its_changes() {
     nodes.start(&[1]);
     assert_eq!(nodes.ready(), [1, 2]);
     assert!(nodes.has_rule(2, "shop"));
+}
+
+#[test]
+fn calls_are_held_for_returning_agents_from_the_end_of_a_long_wait() {
+    let nodes = &mut Nodes::new(2);
+    nodes.cluster.clocks = vec![0, 0];
+    nodes.cluster.pass(Duration::from_secs(1));
+    Agent::online(&mut nodes.cluster.nodes[0], 0, "shop");
+    nodes.cluster.pass(Duration::from_secs(3));
+    nodes.crash(&[0, 1]);
+    nodes.start(&[0]);
+    nodes.cluster.pass(Duration::from_mins(1));
+    assert_eq!(nodes.ready(), NOBODY);
+    nodes.boot(&[1]);
+    nodes.cluster.pass(Duration::from_secs(3));
+    assert!(nodes.ready().contains(&0));
+    let [shop, unknown] = ["shop", "unknown"].map(|name| {
+        nodes.cluster.ask(0, 0, &format!("GET / HTTP/1.1\r\nhost: {name}.test\r\n\r\n"))
+    });
+    nodes.cluster.pass(Duration::from_secs(8));
+    assert!(nodes.cluster.text(unknown).contains("no_upstream"));
+    assert_eq!(nodes.cluster.text(shop), "");
+    let node = &mut nodes.cluster.nodes[0];
+    let (_, head) = Agent::online(node, 0, "shop").called(node);
+    assert_eq!(head.fields.get("host"), Some(&b"shop.test"[..]));
 }
 
 #[test]
