@@ -138,7 +138,7 @@ fn may_lack_rules(run: &Run, when: Instant) -> bool {
 }
 
 /// Returns whether DNS can tell the added node that it is the only one, as in a new cluster.
-fn has_incomplete_dns(run: &Run) -> bool {
+pub(super) fn has_incomplete_dns(run: &Run) -> bool {
     run.case.faults.iter().any(|fault| {
         hides_seeds(&run.case, fault) && may_lack_rules(run, period_of(&run.case, fault).start)
     })

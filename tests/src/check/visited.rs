@@ -2,6 +2,7 @@
 
 use super::disruptions::{TRANSIT, earlier};
 use super::path::Failure;
+use super::protection::has_incomplete_dns;
 use super::visits::{self, FinishedVisit};
 use super::{Excuse, Violation};
 use crate::actors::{Query, VisitRecord};
@@ -109,7 +110,14 @@ fn excuse(
         // A datagram has no connection to its node, and joins a flow that may be much older.
         path.excuse(run, None).or_else(|| path.nearby_fault(run))
     } else {
-        path.excuse(run, has_failed.then(|| Failure::of(record.status, has_arrived)))
+        // An added node that DNS has led only to itself is ready, but knows no custom domain.
+        let is_own_cluster = record.status == Some(400)
+            && !matches!(record.visit.host, HostName::Own(_))
+            && path.pinned == run.case.shape.added_node()
+            && has_incomplete_dns(run);
+        let failure =
+            if is_own_cluster { Failure::Refused } else { Failure::of(record.status, has_arrived) };
+        path.excuse(run, has_failed.then_some(failure))
     };
     fault
         .or_else(|| visit.outdated_tunnel(run, site).filter(|_| is_admitted))
