@@ -1,5 +1,5 @@
 //! End-to-end tests of the ways to a TCP endpoint that need no HTTP: fixed ports and TLS
-//! passthrough (`spec/fixed-ports.md`, `spec/tls.md`).
+//! passthrough (`spec/tcp.md`, `spec/tls.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use super::tokens::{Folder, KEY};

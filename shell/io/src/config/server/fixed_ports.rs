@@ -1,4 +1,4 @@
-//! Parses and validates `proxy.tcp` and `proxy.udp`, the fixed ports (`spec/fixed-ports.md`).
+//! Parses and validates `proxy.tcp` and `proxy.udp`, the fixed ports (`spec/tcp.md`).
 
 use super::Server;
 use crate::config::ConfigErrors;

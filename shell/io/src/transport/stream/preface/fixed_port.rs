@@ -1,5 +1,5 @@
 //! The preface that assigns the connections of a fixed port to its TCP endpoint
-//! (`spec/fixed-ports.md`).
+//! (`spec/tcp.md`).
 
 use super::{ConnectionMetadata, Preface, Verdict};
 use pico_core::routing::EndpointId;
