@@ -1,4 +1,4 @@
-//! The nodes that are gone for good, although they have not left (`spec/known-nodes.md`).
+//! The nodes that are gone for good, although they have not left (`spec/objects.md`).
 //!
 //! The key of a record is the node's gossip address, or an entry of `cluster.join`. The value is the
 //! node's ID, which is empty for a seed that has never answered.

@@ -1,4 +1,4 @@
-//! Selects the endpoints of one tenant (`spec/scopes.md`).
+//! Selects the endpoints of one tenant (`spec/management.md`).
 
 use super::EndpointId;
 use alloc::collections::BTreeMap;
@@ -11,7 +11,7 @@ pub(crate) struct TenantFilter<'a> {
     plain_names: Option<&'a dyn PlainNames>,
 }
 
-/// Knows which names belong to no tenant (`spec/credentials.md`).
+/// Knows which names belong to no tenant (`spec/management.md`).
 pub(crate) trait PlainNames: core::fmt::Debug {
     /// Returns whether an endpoint ID, or a pattern of the form `NAME-*`, is a plain name.
     fn is_plain(&self, endpoint: &str) -> bool;

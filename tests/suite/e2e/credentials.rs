@@ -1,4 +1,4 @@
-//! Credentials and invites with real agents (`spec/credentials.md`), and the comparison of the
+//! Credentials and invites with real agents (`spec/management.md`), and the comparison of the
 //! nodes' keys and rules (`spec/problems.md`).
 
 use crate::tokens::{Folder, KEY, now, sign};

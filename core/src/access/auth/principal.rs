@@ -1,4 +1,4 @@
-//! The holder of a verified token (`spec/scopes.md`).
+//! The holder of a verified token (`spec/management.md`).
 
 use super::Grant;
 use crate::basics::prelude::*;

@@ -1,5 +1,5 @@
 //! Who can reach one public address, as a list of conditions that a client must meet
-//! (`spec/audience.md`).
+//! (`spec/management.md`).
 
 use super::networks::{NOBODY, NetworkSet};
 use super::protected_paths::ProtectedPaths;

@@ -1,5 +1,5 @@
 //! Custom domains, tenants' claims and the results of DNS checks, as they are stored
-//! (`spec/domains.md`).
+//! (`spec/objects.md`).
 
 use super::{Entry, Object};
 use crate::basics::prelude::*;

@@ -1,5 +1,5 @@
 //! Decides what credentials allow, and what signed tokens lose when a tenant is deleted
-//! (`spec/credentials.md`).
+//! (`spec/management.md`).
 
 use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owning_tenant};

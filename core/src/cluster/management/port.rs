@@ -1,4 +1,4 @@
-//! Public ports, as they are stored (`spec/ports.md`).
+//! Public ports, as they are stored (`spec/objects.md`).
 
 use super::{Object, Registry, owner_epoch, owning_tenant};
 use crate::basics::prelude::*;

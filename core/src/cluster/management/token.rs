@@ -1,4 +1,4 @@
-//! The tokens of credentials (`spec/credentials.md`).
+//! The tokens of credentials (`spec/objects.md`).
 //!
 //! A token has the form of a JWT, so that agents can read its claims. A random secret takes the
 //! place of the signature.

@@ -1,4 +1,4 @@
-//! Keeps the records of departed nodes true (`spec/known-nodes.md`).
+//! Keeps the records of departed nodes true (`spec/objects.md`).
 
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;

@@ -104,7 +104,7 @@ pub(super) fn peer_state(member: &Member, gossip: &gossip::Machine) -> PeerState
     }
 }
 
-/// Returns the deletions of tenants that `registry` has and `before` lacks (`spec/scopes.md`).
+/// Returns the deletions of tenants that `registry` has and `before` lacks (`spec/management.md`).
 pub(super) fn tenant_deletions(registry: &Registry, before: &Registry) -> Vec<(String, Deletion)> {
     let mut deletions = Vec::new();
     for name in registry.tenants.changes_since(&before.tenants) {

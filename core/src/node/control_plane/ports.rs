@@ -1,4 +1,4 @@
-//! Reports to the cluster the public ports on which this node cannot listen (`spec/ports.md`).
+//! Reports to the cluster the public ports on which this node cannot listen (`spec/management.md`).
 
 use super::io::Io;
 use crate::basics::id::WorkerId;

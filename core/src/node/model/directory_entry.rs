@@ -27,7 +27,7 @@ pub enum DirectoryEntry {
     Protection(ShortKey, Option<Protection>),
     /// The widest declaration among the agents of those tunnels (`spec/protection.md`).
     Declaration(ShortKey, Option<Declaration>),
-    /// This tenant has a tunnel for this plain name on the node (`spec/credentials.md`).
+    /// This tenant has a tunnel for this plain name on the node (`spec/management.md`).
     PlainName(Arc<str>, String, bool),
     /// A machine serves a generated name through this node (`spec/precedence.md`).
     NameClaim(NameClaim, bool),

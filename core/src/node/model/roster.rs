@@ -1,4 +1,4 @@
-//! The known nodes that do not respond (`spec/known-nodes.md`).
+//! The known nodes that do not respond (`spec/admin.md`).
 //!
 //! This is the only definition of a missing node. Warnings, problems, the completeness of usage and
 //! the results of cluster-wide queries all use it.

@@ -1,4 +1,4 @@
-//! Keeps a worker's listeners in step with the public ports (`spec/ports.md`).
+//! Keeps a worker's listeners in step with the public ports (`spec/management.md`).
 //!
 //! Each port has one worker, so that thousands of ports need few file descriptors, and so that one
 //! thread orders the closing and reopening of a port.

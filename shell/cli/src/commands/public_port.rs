@@ -1,4 +1,4 @@
-//! Requests the public ports of an agent's listeners (`spec/ports.md`).
+//! Requests the public ports of an agent's listeners (`spec/management.md`).
 
 use super::admin::{Session, error_code};
 use super::admin_target::{AdminTarget, Credentials, UrlSource};

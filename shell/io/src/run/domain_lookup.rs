@@ -1,4 +1,4 @@
-//! Queries the DNS records of a custom domain (`spec/domains.md`). Queries go only to the system's
+//! Queries a custom domain's DNS records (`spec/management.md`). Queries go only to the system's
 //! name servers, never to those of the domain.
 
 use crate::driver::mail::Mailboxes;

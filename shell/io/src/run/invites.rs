@@ -1,4 +1,4 @@
-//! The invites that a node returns with new credentials (`spec/credentials.md`).
+//! The invites that a node returns with new credentials (`spec/management.md`).
 
 use crate::config::Server;
 use crate::config::private_ca::read_certificates;

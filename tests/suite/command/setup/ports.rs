@@ -1,4 +1,4 @@
-//! Public ports, from the invite to the client's connection (`spec/ports.md`).
+//! Public ports, from the invite to the client's connection (`spec/management.md`).
 #![cfg(target_os = "linux")]
 
 use super::Machine;

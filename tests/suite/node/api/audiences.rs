@@ -1,4 +1,4 @@
-//! Every change and every report states who can reach an address (`spec/audience.md`).
+//! Every change and every report states who can reach an address (`spec/management.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::connections::inherit::{PASSWORD, warns};

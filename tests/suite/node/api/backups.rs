@@ -1,4 +1,4 @@
-//! Restoring a backup to a server that already has objects (`spec/backups.md`).
+//! Restoring a backup to a server that already has objects (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Credentials, suspension, deletion and the limits on tunnels (`spec/credentials.md`).
+//! Credentials, suspension, deletion and the limits on tunnels (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Claims, DNS checks and the status of managed domains (`spec/domains.md`). The tests play DNS.
+//! Claims, DNS checks and the status of managed domains (`spec/management.md`). The tests play DNS.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::control_plane::snapshot::{Site, rules};

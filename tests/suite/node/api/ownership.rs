@@ -1,4 +1,4 @@
-//! A name has one owner, and a removal names the access that remains (`spec/credentials.md`).
+//! A name has one owner, and a removal names the access that remains (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

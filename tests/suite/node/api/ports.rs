@@ -1,4 +1,4 @@
-//! Reservations, assignments and the status of public ports (`spec/ports.md`).
+//! Reservations, assignments and the status of public ports (`spec/management.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::credentials::{self, PLAIN, create};

@@ -1,4 +1,4 @@
-//! Recovering one deleted tenant from a backup (`spec/backups.md`).
+//! Recovering one deleted tenant from a backup (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Revocations of credentials and of their descendants (`spec/credentials.md`).
+//! Revocations of credentials and of their descendants (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Who may use which route, and what a tenant sees (`spec/scopes.md`).
+//! Who may use which route, and what a tenant sees (`spec/management.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Managed wildcard domains (`spec/domains.md`). The tests play DNS.
+//! Managed wildcard domains (`spec/management.md`). The tests play DNS.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::domains::{alias, call_as, failed_lookup, lookups, resolve, to};

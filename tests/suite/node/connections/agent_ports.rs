@@ -1,4 +1,4 @@
-//! A port that an agent has requested leads only to agents that declare it (`spec/ports.md`).
+//! A port that an agent has requested leads only to agents that declare it (`spec/management.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::ports::ported;

@@ -1,4 +1,4 @@
-//! Missing nodes in warnings and problems, and how to forget them (`spec/known-nodes.md`).
+//! Missing nodes in warnings and problems, and how to forget them (`spec/admin.md`).
 
 use crate::node::api::problems::lines;
 use crate::node::control_plane::isolation::joining;

@@ -1,4 +1,4 @@
-//! Who may use which route (`spec/scopes.md`).
+//! Who may use which route (`spec/management.md`).
 
 use super::{Caller, Operation};
 use crate::access::auth::principal::Role;

@@ -1,4 +1,4 @@
-//! The rate limit of each tenant's requests to the API (`spec/scopes.md`).
+//! The rate limit of each tenant's requests to the API (`spec/management.md`).
 
 use super::Request;
 use crate::basics::prelude::*;

@@ -1,4 +1,4 @@
-//! Compares the audiences of all affected addresses before and after a change (`spec/audience.md`).
+//! Compares who can reach each affected address before and after a change (`spec/management.md`).
 
 use super::address::{Address, Destination};
 use super::{Agents, EffectiveAccess, PUBLIC_AGENT_ADVICE, Way};

@@ -1,4 +1,4 @@
-//! `/status/access`: who can reach one URL, and why (`spec/audience.md`).
+//! `/status/access`: who can reach one URL, and why (`spec/management.md`).
 
 use super::address::{Address, Destination};
 use super::{Agents, EffectiveAccess, PUBLIC_AGENT_ADVICE, UNDECLARED_ADVICE, Way, strictness};

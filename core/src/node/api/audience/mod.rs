@@ -1,4 +1,4 @@
-//! The one answer to "who can reach this address?" (`spec/audience.md`).
+//! The one answer to "who can reach this address?" (`spec/management.md`).
 //!
 //! [`EffectiveAccess::audience`] derives an [`Audience`] from the same rules as the admission of
 //! clients. Every report of access, and every comparison before and after a change, starts there.

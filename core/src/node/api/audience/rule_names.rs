@@ -1,4 +1,4 @@
-//! Finds the endpoint or tenant that a name was probably meant for (`spec/audience.md`).
+//! Finds the endpoint or tenant that a name was probably meant for (`spec/management.md`).
 
 use super::EffectiveAccess;
 use crate::access::endpoints::EndpointPattern;

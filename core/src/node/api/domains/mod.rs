@@ -1,4 +1,4 @@
-//! Checks the DNS records of custom domains, and determines their status (`spec/domains.md`).
+//! Checks the DNS records of custom domains, and determines their status (`spec/management.md`).
 //!
 //! The [`Checker`] requests each [`DomainLookup`] from the driver, and stores its conclusions in records,
 //! so that all nodes report the same status. No node connects to the addresses that it finds.

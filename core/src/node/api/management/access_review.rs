@@ -1,5 +1,5 @@
 //! Reports how a request changes access, and refuses its side effects and mistyped names
-//! (`spec/audience.md`).
+//! (`spec/management.md`).
 
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;

@@ -1,4 +1,4 @@
-//! Exports a cluster's records, page by page (`spec/backups.md`).
+//! Exports a cluster's records, page by page (`spec/management.md`).
 
 use super::completeness::Completeness;
 use super::{Body, Error, Output, Transaction};

@@ -1,4 +1,4 @@
-//! The routes under `/domains` (`spec/domains.md`).
+//! The routes under `/domains` (`spec/management.md`).
 //!
 //! A tenant's claim has a record of its own, so nothing that a tenant sends or receives depends on
 //! another tenant's domains.

@@ -1,4 +1,4 @@
-//! Stores when each credential was last used (`spec/credentials.md`).
+//! Stores when each credential was last used (`spec/objects.md`).
 //!
 //! Rewriting a time for every open tunnel would flood the cluster. A record instead names a node
 //! that holds such a tunnel, and counts as current for as long as that node is alive.

@@ -1,4 +1,4 @@
-//! Recognizes the names in a request that look mistyped (`spec/audience.md`).
+//! Recognizes the names in a request that look mistyped (`spec/management.md`).
 
 use super::Transaction;
 use crate::access::endpoints::EndpointPattern;

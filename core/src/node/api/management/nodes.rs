@@ -1,4 +1,4 @@
-//! The routes with which an operator gives up on other nodes (`spec/known-nodes.md`).
+//! The routes with which an operator gives up on other nodes (`spec/admin.md`).
 
 use super::{Error, Output, Transaction, summarize};
 use crate::basics::prelude::*;

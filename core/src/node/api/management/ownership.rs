@@ -1,4 +1,4 @@
-//! A name has one owner (`spec/credentials.md`).
+//! A name has one owner (`spec/management.md`).
 //!
 //! Names without a tenant belong to the operator, who can delegate them to one tenant. Every
 //! request that gives such names to a tenant, or takes them back, goes through this module.

@@ -1,4 +1,4 @@
-//! The routes under `/ports` (`spec/ports.md`).
+//! The routes under `/ports` (`spec/management.md`).
 
 use super::filter::Filter;
 use super::transaction::common_fields;

@@ -1,4 +1,4 @@
-//! Recovers one deleted tenant from a backup (`spec/backups.md`).
+//! Recovers one deleted tenant from a backup (`spec/management.md`).
 //!
 //! A deletion wins every merge, so a recovery writes the tenant's objects again as new versions in
 //! the current epoch. The tenant comes last, and until then its credentials and ports are inactive.

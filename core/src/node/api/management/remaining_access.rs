@@ -1,4 +1,4 @@
-//! Names the access that outlasts the removal of a token or a tenant (`spec/credentials.md`).
+//! Names the access that outlasts the removal of a token or a tenant (`spec/management.md`).
 
 use super::output::summarize;
 use super::{Output, Transaction, descendants};

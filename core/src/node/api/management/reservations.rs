@@ -1,4 +1,4 @@
-//! Reserves public ports for tenants, and releases them (`spec/ports.md`).
+//! Reserves public ports for tenants, and releases them (`spec/management.md`).
 //!
 //! Only the operator reserves ports, so no request of a tenant can take another tenant's port, even
 //! during a partition.

@@ -1,4 +1,4 @@
-//! Merges a backup into the cluster, page by page (`spec/backups.md`).
+//! Merges a backup into the cluster, page by page (`spec/management.md`).
 //!
 //! A replacement server can have objects that are unrelated to the backup's objects of the same
 //! name. Replication would treat the two as concurrent, and let an old deletion win.

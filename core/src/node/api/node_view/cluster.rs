@@ -1,5 +1,5 @@
 //! A read-only view of the cluster's members, and the warnings that missing nodes cause
-//! (`spec/known-nodes.md`).
+//! (`spec/admin.md`).
 
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;

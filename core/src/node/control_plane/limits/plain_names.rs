@@ -1,5 +1,5 @@
 //! Tracks which tenant serves each plain name, so that every node charges that tenant's limits and
-//! usage (`spec/credentials.md`).
+//! usage (`spec/management.md`).
 //!
 //! The name alone does not decide this: the operator's own agents use plain names too, and must not
 //! be subject to a tenant's limits.

@@ -1,5 +1,5 @@
 //! Counts tenants' endpoints in the cluster, and their tunnels on this node
-//! (`spec/credentials.md`).
+//! (`spec/management.md`).
 
 use super::plain_names::PlainNameUsers;
 use crate::access::quotas::{LimitExceeded, TenantLimit};

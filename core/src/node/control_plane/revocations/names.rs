@@ -1,4 +1,4 @@
-//! Recognizes a revocation that probably misses its target (`spec/audience.md`).
+//! Recognizes a revocation that probably misses its target (`spec/management.md`).
 
 use super::Revocations;
 use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, TokenName};

@@ -1,5 +1,5 @@
 //! Reports which credentials are in use, and closes the connections of deleted credentials and of
-//! suspended or deleted tenants (`spec/credentials.md`).
+//! suspended or deleted tenants (`spec/management.md`).
 
 use super::{Authorizer, Context};
 use crate::access::auth::index::CLOCK_SKEW;

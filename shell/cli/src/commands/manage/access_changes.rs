@@ -1,4 +1,4 @@
-//! Shows how a request changes who can reach the public addresses (`spec/audience.md`).
+//! Shows how a request changes who can reach the public addresses (`spec/management.md`).
 
 use super::requests::{parse, warn, warnings};
 use crate::commands::confirmation;

@@ -1,4 +1,4 @@
-//! The file of `pico backup` (`spec/backups.md`). No error quotes its contents.
+//! The file of `pico backup` (`spec/objects.md`). No error quotes its contents.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::HEXLOWER;

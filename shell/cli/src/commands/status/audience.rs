@@ -1,4 +1,4 @@
-//! `pico explain URL`: shows who can reach an address, and why (`spec/audience.md`).
+//! `pico explain URL`: shows who can reach an address, and why (`spec/management.md`).
 
 use super::{missing, view};
 use crate::commands::admin::Session;

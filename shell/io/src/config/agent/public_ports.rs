@@ -1,4 +1,4 @@
-//! The public ports that listeners request (`spec/ports.md`).
+//! The public ports that listeners request (`spec/management.md`).
 
 use super::{Agent, ListenerKind};
 use crate::auth::token::{credential_scope, unverified_claims};

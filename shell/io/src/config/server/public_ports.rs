@@ -1,4 +1,4 @@
-//! Parses and validates `proxy.ports`, the numbers of the public ports (`spec/ports.md`).
+//! Parses and validates `proxy.ports`, the numbers of the public ports (`spec/management.md`).
 
 use super::Server;
 use crate::config::ConfigErrors;

@@ -1,4 +1,4 @@
-//! A worker's public TCP ports, which open and close at run time (`spec/ports.md`).
+//! A worker's public TCP ports, which open and close at run time (`spec/management.md`).
 //!
 //! Unlike the other listeners, each belongs to one worker, and no connection pays for their number.
 

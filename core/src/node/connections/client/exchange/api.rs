@@ -1,4 +1,4 @@
-//! The tenants' part of the admin API on the proxy port (`spec/scopes.md`).
+//! The tenants' part of the admin API on the proxy port (`spec/management.md`).
 
 use super::admission::{LocalRequest, SuspendedRequest};
 use super::{ConnectionReuse, Exchange};
