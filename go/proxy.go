@@ -14,7 +14,7 @@ import (
 	"pico.invalid/pico/internal/websocket"
 )
 
-// proxy is an HTTP forward proxy (spec/proxies.md).
+// proxy is an HTTP forward proxy (spec/agent.md).
 type proxy struct {
 	url *url.URL
 	tls *tls.Config

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(10);
-/// The longest time that `spec/agent.md` lets a new connection wait while a service worker is idle.
+/// The longest time that the agent lets a new connection wait while a service worker is idle.
 const PATIENCE: Duration = Duration::from_millis(950);
 
 /// A simulated service in which each worker serves one connection until that connection closes.

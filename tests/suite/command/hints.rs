@@ -1,4 +1,4 @@
-//! Hints about services that fail because of a listener's settings (`spec/agent.md`).
+//! Hints about services that fail because of a listener's settings (`spec/commands.md`).
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 

@@ -1,4 +1,4 @@
-//! Tests of an agent that serves a folder (`spec/folder.md`).
+//! Tests of an agent that serves a folder (`spec/agent.md`).
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! Tests of agents that can reach their server only through an HTTP proxy (`spec/proxies.md`).
+//! Tests of agents that can reach their server only through an HTTP proxy (`spec/agent.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;

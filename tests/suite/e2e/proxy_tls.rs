@@ -1,5 +1,5 @@
 //! Tests of agents that use an HTTPS proxy, with the server's TLS nested inside the proxy's TLS
-//! (`spec/proxies.md`).
+//! (`spec/agent.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::{Authority, Pair};

@@ -1,4 +1,4 @@
-//! Properties of the decisions that the folder server makes (`spec/folder.md`).
+//! Properties of the decisions that the folder server makes (`spec/agent.md`).
 
 use pico_core::head::Fields;
 use pico_io::folder::conditions::{ResponseSelection, Validators, select_response};

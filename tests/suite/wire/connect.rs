@@ -1,4 +1,4 @@
-//! Byte-level tests of the CONNECT handshake with an HTTP proxy (`spec/proxies.md`).
+//! Byte-level tests of the CONNECT handshake with an HTTP proxy (`spec/agent.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::BytesMut;

@@ -1,5 +1,5 @@
 //! Tests TLS to a server nested inside TLS to a proxy, over a socket that transfers only a few
-//! bytes at a time (`spec/proxies.md`).
+//! bytes at a time (`spec/agent.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::wire::kit::Authority;

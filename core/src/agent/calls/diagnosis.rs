@@ -1,4 +1,4 @@
-//! Recognizes services that fail because of a listener's settings (`spec/agent.md`).
+//! Recognizes services that fail because of a listener's settings (`spec/commands.md`).
 //!
 //! Development servers reject unknown host names with an ordinary error response, so only the text
 //! of the body distinguishes such a rejection from the application's own errors.

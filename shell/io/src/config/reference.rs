@@ -104,7 +104,7 @@ In the configuration file, `listeners` is a list. Each item exposes one service 
 | --- | --- | --- | --- |
 | `endpoint` | `ENDPOINT` | | Endpoint name that clients use to reach the service |
 | `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, an http:// or https:// URL, \
-unix:PATH, or the path of a [folder](folder.md) |
+unix:PATH, or the path of a [folder](agent.md#folders) |
 | `routes` | a list | | Paths that other services handle. Each \
 [route](agent.md#path-routes) has a `path` and an `addr`, and optionally `strip-prefix`, `spa`, \
 `host-header`, {in_routes}, `protocol`, header rules and the `tls` keys |

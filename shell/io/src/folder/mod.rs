@@ -1,4 +1,4 @@
-//! A read-only HTTP/1 server for a local folder (`spec/folder.md`).
+//! A read-only HTTP/1 server for a local folder (`spec/agent.md`).
 //!
 //! The server is an in-process service of the agent, so it has no port, and every request has passed
 //! the listener's access rule. Each connection has a thread, because file operations block.

@@ -1,5 +1,5 @@
 //! Matching of `NO_PROXY` entries. A server bypasses the proxy if curl, Go or Python would match it
-//! against an entry (`spec/proxies.md`).
+//! against an entry (`spec/agent.md`).
 
 use ipnet::IpNet;
 use std::net::IpAddr;

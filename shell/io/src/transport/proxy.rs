@@ -1,5 +1,5 @@
 //! Selects the HTTP proxy for an outbound connection, from `connect.proxy-url`, the standard
-//! environment variables or the system's settings (`spec/proxies.md`).
+//! environment variables or the system's settings (`spec/agent.md`).
 
 use super::no_proxy;
 use super::system_proxy::SystemProxy;

@@ -1,4 +1,4 @@
-//! Listeners that serve a local folder (`spec/folder.md`).
+//! Listeners that serve a local folder (`spec/agent.md`).
 
 use super::listener::Target;
 use super::{Agent, HttpVersion};

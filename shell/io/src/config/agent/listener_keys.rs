@@ -72,7 +72,7 @@ const ROWS: &[ListenerKey] = &[
     key("spa", "true|false", "false")
         .help(
             "Serve a folder's `index.html` for the pages of a \
-             [single-page app](folder.md#missing-files)",
+             [single-page app](agent.md#folders)",
         )
         .store(|l, text| flag(text).map(|found| l.spa = found))
         .place(Connection, &[Folder], &[Listener, Route]),

@@ -1,4 +1,4 @@
-//! Connecting to the server through an HTTP proxy with CONNECT (`spec/proxies.md`).
+//! Connecting to the server through an HTTP proxy with CONNECT (`spec/agent.md`).
 
 use super::input_buffer::InputBuffer;
 use super::proxy_tls::ProxyTls;

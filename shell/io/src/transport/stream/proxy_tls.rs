@@ -1,4 +1,4 @@
-//! The outer TLS layer of a connection to an HTTPS proxy (`spec/proxies.md`). It implements
+//! The outer TLS layer of a connection to an HTTPS proxy (`spec/agent.md`). It implements
 //! [`Socket`], so that any other transport can run on top of it.
 
 use super::channel::{Socket, Stop, WriteShutdown};

@@ -1,4 +1,4 @@
-//! The manual proxy settings of Windows and macOS (`spec/proxies.md`).
+//! The manual proxy settings of Windows and macOS (`spec/agent.md`).
 
 #[cfg(windows)]
 mod windows;
