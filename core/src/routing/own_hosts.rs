@@ -13,6 +13,8 @@ pub(crate) struct OwnHosts<'a> {
     pub(crate) endpoint: &'a EndpointId,
     pub(crate) hosts: &'a Hosts,
     pub(crate) public: Option<&'a PublicUrl>,
+    /// Whether the client is on the node's machine, where names under `.localhost` lead to the node.
+    pub(crate) is_client_local: bool,
 }
 
 /// Returns whether a name is that of an endpoint which is online, or has a rule or a history.
@@ -45,38 +47,6 @@ impl OwnHosts<'_> {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"x-forwarded-server"));
     }
 
-    /// Makes both headers canonical, once [`Self::replace_foreign_hosts`] has run.
-    ///
-    /// Many other hosts select the endpoint too, such as `NAME.localhost` or its own name with
-    /// another port. A web server does not know them, and would answer with its default site.
-    pub(crate) fn canonicalize_hosts(&self, fields: &mut Fields, is_known: IsKnown<'_>) {
-        let Some(public) = self.public else { return };
-        for (key, name) in [("host", "Host"), ("x-forwarded-host", "X-Forwarded-Host")] {
-            let host = fields.get(key).unwrap_or_default();
-            if self.is_canonical(host) {
-                continue;
-            }
-            let canonical = match normalize(host) {
-                Some(own) if self.contains(host) => format!("{own}{}", public.explicit_port()),
-                Some(_) | None => self.substitute(host, is_known),
-            };
-            fields.set(name.as_bytes(), canonical.as_bytes());
-        }
-    }
-
-    /// Returns whether a host that selects the endpoint is written as in one of its public URLs,
-    /// with or without the port.
-    #[inline]
-    pub(crate) fn is_canonical(&self, host: &[u8]) -> bool {
-        let Some(public) = self.public else { return false };
-        // A default public URL has the listener's port, which a router can publish as 443.
-        let name = host.strip_suffix(public.explicit_port().as_bytes()).unwrap_or(host);
-        // Only a custom domain needs a lookup.
-        public.is_host_of(self.endpoint, name)
-            || normalize(name).is_some_and(|normal| normal.as_bytes() == name)
-                && self.contains(name)
-    }
-
     /// Returns whether a host, which can have a port, is the endpoint's public host name or one of
     /// its custom domains.
     pub(crate) fn contains(&self, host: &[u8]) -> bool {
@@ -87,7 +57,7 @@ impl OwnHosts<'_> {
 
     /// Returns whether a host, which can have a port, belongs to another endpoint.
     pub(crate) fn selects_other(&self, host: &[u8], is_known: IsKnown<'_>) -> bool {
-        let Self { endpoint, hosts, public } = *self;
+        let Self { endpoint, hosts, public, .. } = *self;
         if public.is_some() {
             return endpoint_by_name(hosts, public, host).is_ok_and(|other| other != *endpoint);
         }
@@ -105,10 +75,14 @@ impl OwnHosts<'_> {
 
     /// Returns whether the endpoint's service may receive a host.
     fn allows(&self, host: &[u8], is_known: IsKnown<'_>) -> bool {
-        let Self { endpoint, hosts, public } = *self;
+        let Self { endpoint, hosts, public, .. } = *self;
         // The service behind a wildcard is a proxy for many sites, so it never gets an unknown name.
         if public.is_none() && !hosts.has_wildcard(endpoint) {
             return !self.selects_other(host, is_known);
+        }
+        // A web server does not know such a name, and would show a stranger its default site.
+        if public.is_some() && !self.is_client_local && is_under_localhost(host) {
+            return self.contains(host);
         }
         if hosts.has_managed_wildcard(endpoint) && !hosts.is_server_name(host) {
             return self.contains(host);
@@ -119,7 +93,7 @@ impl OwnHosts<'_> {
 
     /// Returns the host that the service receives instead of `foreign`.
     fn substitute(&self, foreign: &[u8], is_known: IsKnown<'_>) -> String {
-        let Self { endpoint, hosts, public } = *self;
+        let Self { endpoint, hosts, public, .. } = *self;
         let domains = hosts.names_in_file(endpoint).iter().chain(hosts.managed_names(endpoint));
         let domains = domains
             .map(|name| name.replace('*', endpoint.as_str()))
@@ -134,6 +108,12 @@ impl OwnHosts<'_> {
         let sibling = format!("{endpoint}{domain}");
         if self.allows(sibling.as_bytes(), is_known) { sibling } else { NO_HOST.into() }
     }
+}
+
+/// Returns whether a host, which can have a port, is a name under `.localhost`.
+pub(crate) fn is_under_localhost(host: &[u8]) -> bool {
+    let suffix = host_name(host).and_then(<[u8]>::last_chunk::<10>);
+    suffix.is_some_and(|suffix| suffix.eq_ignore_ascii_case(b".localhost"))
 }
 
 /// Returns whether a host has no characters with which a label could encode another name.

@@ -62,11 +62,6 @@ impl PublicUrl {
         is_valid.then(|| format!("{id}{domain}"))
     }
 
-    /// Returns whether `name` is exactly an endpoint's ID followed by the public domain.
-    pub(super) fn is_host_of(&self, endpoint: &EndpointId, name: &[u8]) -> bool {
-        name.strip_prefix(endpoint.as_str().as_bytes()) == Some(self.domain.as_bytes())
-    }
-
     /// Returns the endpoint that a host name selects, or `None` if the name is outside the public
     /// domain. `name` has no port and no trailing dot.
     pub(crate) fn endpoint(&self, name: &[u8]) -> Option<Result<EndpointId, Reason>> {

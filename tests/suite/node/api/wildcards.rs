@@ -96,7 +96,6 @@ fn wildcard_matches_one_label_and_yields_to_exact_names_and_to_the_server() {
 fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
     const OWN: &str = "acme.pico.example.org";
     const GIT: &str = "Git.home.example.org:8443";
-    const PLAIN_GIT: &str = "git.home.example.org";
     const SELECT: &str = "x-pico-endpoint: acme";
     let rig = &mut managed(node(true).reconfigured(|config| {
         config.trusted_proxies = vec!["192.0.2.0/24".parse().unwrap()];
@@ -105,15 +104,15 @@ fn endpoint_with_a_wildcard_receives_only_its_own_hosts() {
     ok(rig, "PUT /domains/admin.home.example.org?confirm=true", &to("bob"));
     let mut agent = Agent::online(rig, 0, "acme");
     for (target, host, header, expected) in [
-        ("/", GIT, SELECT, PLAIN_GIT),
-        ("/", GIT, "x-forwarded-host: nas.lan", PLAIN_GIT),
+        ("/", GIT, SELECT, GIT),
+        ("/", GIT, "x-forwarded-host: nas.lan", GIT),
         ("/", "nas.lan", SELECT, OWN),
         ("/", "10.0.0.1", SELECT, OWN),
         ("/", "admin.home.example.org", SELECT, OWN),
         ("/", "a.b.home.example.org", SELECT, OWN),
         ("/", "%61dmin.home.example.org", SELECT, OWN),
         ("/", "acme.lan", SELECT, OWN),
-        ("/", "acme.alt.example.org", "accept: */*", OWN),
+        ("/", "acme.alt.example.org", "accept: */*", "acme.alt.example.org"),
         ("/", "bob.alt.example.org", SELECT, OWN),
         ("http://nas.lan/", GIT, SELECT, OWN),
     ] {

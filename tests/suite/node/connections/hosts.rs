@@ -75,48 +75,25 @@ fn with_a_public_url_every_foreign_host_becomes_the_public_host() {
         let absolute = format!("GET http://{BLOG}/ HTTP/1.1\r\nhost: {host}\r\n");
         assert_eq!(visit_blog(site, STRANGER, &absolute), (BLOG.into(), true));
     }
-    for host in ["ACME-blog.example.com.", "acme-blog.localhost:1"] {
-        assert_becomes(site, host, BLOG, false);
-    }
+    assert_becomes(site, "ACME-blog.example.com.", "ACME-blog.example.com.", false);
     assert_eq!(visit_blog(site, STRANGER, &format!("GET / HTTP/1.0\r\n{SELECT}")).0, BLOG);
     let refusal = site.fetch(STRANGER, "GET acme-blog", "x-pico-endpoint: acme-wiki\r\n");
     assert!(status(&refusal) == 401 && refusal.contains("no-store"), "{refusal}");
 }
 
 #[test]
-fn only_a_local_client_passes_on_a_host_that_no_public_url_has() {
+fn with_a_public_url_only_a_local_client_passes_on_a_name_under_localhost() {
     const LOCAL: &str = "127.0.0.1:5";
-    for port in ["", ":8443"] {
-        let site = &mut deploy(|config| {
-            config.public_url = PublicUrl::parse(&format!("https://*.example.com{port}"));
-            config.acme_domains = vec!["*.acme.test".into()];
-        });
-        site.set_file(0, "- {endpoint: acme-blog, hosts: blog.example.org}");
-        let public = format!("acme-blog.example.com{port}");
-        let custom = format!("blog.example.org{port}");
-        for (host, expected) in [
-            (public.as_str(), public.as_str()),
-            ("acme-blog.localhost", &public),
-            ("acme-blog.acme-wiki.localhost:8443", &public),
-            ("acme-blog.acme.test", &public),
-            ("acme-blog.example.com", "acme-blog.example.com"),
-            ("acme-blog.example.com:1", &public),
-            ("acme-blog.example.com.", &public),
-            ("acme-blog.EXAMPLE.com:8443", &public),
-            (custom.as_str(), &custom),
-            ("blog.example.org:1", &custom),
-            ("blog.example.org.:8443", &custom),
-            ("Blog.example.org", &custom),
-        ] {
-            let head = format!("GET / HTTP/1.1\r\nhost: {host}\r\n");
-            assert_eq!(visit_blog(site, STRANGER, &head).0, expected, "{host}");
-            assert_eq!(visit_blog(site, LOCAL, &head).0, host);
-            let proxied = format!("{head}x-forwarded-for: 203.0.113.5\r\n");
-            assert_eq!(visit_blog(site, LOCAL, &proxied).0, expected, "{host}");
-            let second =
-                format!("GET / HTTP/1.1\r\nhost: {expected}\r\nx-forwarded-host: {host}\r\n");
-            assert_eq!(visit_blog(site, OFFICE, &second).0, expected, "{host}");
-        }
+    let site = &mut deploy(|_| {});
+    for host in ["acme-blog.localhost", "acme-blog.acme-wiki.LOCALHOST.:8443"] {
+        assert_becomes(site, host, BLOG, false);
+        let head = format!("GET / HTTP/1.1\r\nhost: {host}\r\n");
+        assert_eq!(visit_blog(site, STRANGER, &head).0, BLOG);
+        assert_eq!(visit_blog(site, LOCAL, &head).0, host);
+        let proxied = format!("{head}x-forwarded-for: 203.0.113.5\r\n");
+        assert_eq!(visit_blog(site, LOCAL, &proxied).0, BLOG);
+        let second = format!("GET / HTTP/1.1\r\nhost: {BLOG}\r\nx-forwarded-host: {host}\r\n");
+        assert_eq!(visit_blog(site, OFFICE, &second).0, BLOG);
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::Admission;
 use crate::protocols::head::{Fields, RequestHead};
-use crate::routing::own_hosts::OwnHosts;
+use crate::routing::own_hosts::{OwnHosts, is_under_localhost};
 use crate::routing::{EndpointId, host_of};
 
 impl Admission {
@@ -22,31 +22,26 @@ impl Admission {
     /// Returns whether any client may pass on the host with which it has selected `endpoint`.
     #[inline]
     pub(in crate::node) fn has_own_host(&self, endpoint: &EndpointId, head: &RequestHead) -> bool {
-        if self.config.public_url.is_none() {
-            return !self.snapshot.rules.hosts.has_wildcard(endpoint);
+        if self.snapshot.rules.hosts.has_wildcard(endpoint) {
+            return false;
         }
-        host_of(head).is_ok_and(|host| self.own_hosts(endpoint).is_canonical(host))
+        self.config.public_url.is_none() || !host_of(head).is_ok_and(is_under_localhost)
     }
 
     /// Replaces the hosts of a forwarded request that the service of `endpoint` must not receive.
-    /// A client on the node's machine may use any host that selects the endpoint.
     pub(in crate::node) fn replace_foreign_hosts(
         &self,
         endpoint: &EndpointId,
         fields: &mut Fields,
         is_client_local: bool,
     ) {
-        let own_hosts = self.own_hosts(endpoint);
-        let is_known = |name: &str| self.is_known_endpoint(name);
-        own_hosts.replace_foreign_hosts(fields, &is_known);
-        if !is_client_local {
-            own_hosts.canonicalize_hosts(fields, &is_known);
-        }
+        let own_hosts = OwnHosts { is_client_local, ..self.own_hosts(endpoint) };
+        own_hosts.replace_foreign_hosts(fields, &|name| self.is_known_endpoint(name));
     }
 
     fn own_hosts<'a>(&'a self, endpoint: &'a EndpointId) -> OwnHosts<'a> {
         let public = self.config.public_url.as_ref();
-        OwnHosts { endpoint, hosts: &self.snapshot.rules.hosts, public }
+        OwnHosts { endpoint, hosts: &self.snapshot.rules.hosts, public, is_client_local: false }
     }
 
     /// Returns whether an endpoint is online, or has a rule or a history.

@@ -30,7 +30,8 @@ impl Site {
     ) -> Option<Self> {
         let host = host_of(head).ok()?;
         let name = host_name(host)?;
-        let is_own = OwnHosts { endpoint, hosts, public: Some(public) }.contains(host);
+        let own_hosts = OwnHosts { endpoint, hosts, public: Some(public), is_client_local: false };
+        let is_own = own_hosts.contains(host);
         let name = core::str::from_utf8(name).ok()?.to_ascii_lowercase();
         is_own.then(|| Self { origin: public.origin(&name), endpoint: endpoint.clone() })
     }

@@ -90,7 +90,8 @@ impl Exchange {
         let has_own_host =
             *vary == Vary::Nothing && client.admission.has_own_host(&endpoint, &head);
         // The rewrite removes the headers that reveal a local proxy.
-        let is_local = !has_own_host && client.admission.is_client_local(&head);
+        let may_replace = !has_own_host || context.is_trusted_proxy;
+        let is_local = may_replace && client.admission.is_client_local(&head);
         forward::rewrite_request(&mut head, &context);
         // Only a trusted proxy can name a second host.
         let has_second_host = context.is_trusted_proxy
