@@ -1,4 +1,4 @@
-//! The secrets of a private link (`spec/private-links.md`).
+//! The secrets of a private link (`spec/access.md`).
 
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;

@@ -1,4 +1,4 @@
-//! Detects when the private links of an agent's listeners expire (`spec/private-links.md`).
+//! Detects when the private links of an agent's listeners expire (`spec/access.md`).
 //!
 //! Links expire by the wall clock, because monotonic time stops while a laptop sleeps.
 

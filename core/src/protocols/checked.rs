@@ -1,4 +1,4 @@
-//! The mark with which an entry node states whether a call has passed a check (`spec/protection.md`).
+//! The mark with which an entry node states whether a call has passed a check (`spec/link.md`).
 //!
 //! The entry node cannot refuse an unchecked call by itself, because its routes may be stale. Only
 //! the node with the tunnel knows what the call's agent has declared.

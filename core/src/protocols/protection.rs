@@ -63,7 +63,7 @@ impl Protection {
 }
 
 /// Whom an agent without credentials means to serve. A call that the entry node has not
-/// checked needs an agent with credentials or with a declaration (`spec/protection.md`).
+/// checked needs an agent with credentials or with a declaration (`spec/precedence.md`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Declaration {
     /// The agent has an allowlist.

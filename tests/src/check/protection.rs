@@ -1,4 +1,4 @@
-//! Invariants 36 and 38 to 40: laws 1, 2, 4 and 5 of `spec/protection.md`.
+//! Invariants 36 and 38 to 40: laws 1, 2, 4 and 5 of `SECURITY.md`.
 //!
 //! All four compare what has reached a service with the model. The reason for which the model
 //! refuses a visit determines the law.

@@ -1,4 +1,4 @@
-//! Invariant 37: withdrawn access ends at once (law 3 of `spec/protection.md`). Invariant 35 checks
+//! Invariant 37: withdrawn access ends at once (law 3 of `SECURITY.md`). Invariant 35 checks
 //! that no other access ends.
 
 use super::Violation;

@@ -209,7 +209,7 @@ impl Policy {
     }
 
     /// Returns the rules of the server that apply to a site, in the order of their precedence. The
-    /// server has no level-3 data (`spec/protection.md#stored-data`).
+    /// server has no level-3 data (`spec/access.md#stored-data`).
     fn server_rules(&self, site: Site) -> Vec<NamedRule> {
         let without_password = |(pattern, rule)| (pattern, Rule { password: None, ..rule });
         let mut rules = up_to_final_rule(site, self.file_rules.iter().copied());

@@ -1,4 +1,4 @@
-//! Private links, allow lists and CORS preflights (`spec/private-links.md`, `spec/access.md`).
+//! Private links, allow lists and CORS preflights (`spec/access.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 

@@ -1,4 +1,4 @@
-//! `--private`, `--allow` and `--cors-preflight` of `pico http` (`spec/private-links.md`).
+//! `--private`, `--allow` and `--cors-preflight` of `pico http` (`spec/access.md`).
 
 use crate::cluster::{node, wait_until_served};
 use crate::kit::Authority;

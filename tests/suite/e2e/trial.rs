@@ -1,5 +1,5 @@
 //! Endpoints that nothing declares or protects, and the grant of a trial server
-//! (`spec/protection.md`).
+//! (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use crate::tokens::{Folder, KEY};

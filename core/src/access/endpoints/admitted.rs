@@ -24,7 +24,7 @@ pub(crate) struct AdmittedRequest {
     /// The method and the path. TCP connections and UDP flows have neither.
     http: Option<(Method, Path)>,
     pub(crate) proof: Option<Box<Proof>>,
-    /// Whether only an agent with a declaration may serve the call (`spec/protection.md`).
+    /// Whether only an agent with a declaration may serve the call (`spec/precedence.md`).
     pub(crate) needs_declaration: bool,
 }
 

@@ -86,7 +86,7 @@ pub enum Authentication {
     /// A browser login as one of these accounts.
     #[doc(hidden)]
     Login(Box<AllowList>),
-    /// The cookie of this private link, which only an agent can check (`spec/private-links.md`).
+    /// The cookie of this private link, which only an agent can check (`spec/access.md`).
     #[doc(hidden)]
     Link(Box<PrivateLink>),
 }

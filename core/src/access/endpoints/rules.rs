@@ -23,7 +23,7 @@ pub struct Rules {
     managed: SharedMap<Rule>,
     /// Whether the proxy port requires tokens.
     requires_tokens: bool,
-    /// Whether the rules were written for security level 3 (`spec/protection.md#stored-data`).
+    /// Whether the rules were written for security level 3 (`spec/access.md#stored-data`).
     is_level_three: bool,
     has_passthrough: bool,
     pub(crate) hosts: Hosts,

@@ -1,4 +1,4 @@
-//! Checks requests against a listener's private link (`spec/private-links.md`).
+//! Checks requests against a listener's private link (`spec/access.md`).
 
 use super::access::Denial;
 use crate::access::private_link::PrivateLink;

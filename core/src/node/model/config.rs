@@ -69,7 +69,7 @@ pub struct NodeConfig {
     /// Whether clients on the node's own machine may reach undeclared endpoints.
     pub trial: Trial,
     /// Whether the rules were written for security level 3 of version 0.1.6, even if the storage
-    /// does not record that (`spec/protection.md#stored-data`). The default is `false`.
+    /// does not record that (`spec/access.md#stored-data`). The default is `false`.
     pub has_level_three_rules: bool,
     /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
     /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
@@ -463,7 +463,7 @@ impl NodeConfig {
     }
 }
 
-/// When a node is a trial server (`spec/protection.md#trial-servers`).
+/// When a node is a trial server (`spec/access.md#trial-servers`).
 ///
 /// An endpoint is closed unless it is protected or declared public. A trial server also admits the
 /// clients on its own machine to such an endpoint, unless they send a forwarded address.

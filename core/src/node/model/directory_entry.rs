@@ -25,7 +25,7 @@ pub enum DirectoryEntry {
     AgentDistance(ShortKey, AgentDistance),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
     Protection(ShortKey, Option<Protection>),
-    /// The widest declaration among the agents of those tunnels (`spec/protection.md`).
+    /// The widest declaration among the agents of those tunnels (`spec/precedence.md`).
     Declaration(ShortKey, Option<Declaration>),
     /// This tenant has a tunnel for this plain name on the node (`spec/management.md`).
     PlainName(Arc<str>, String, bool),

@@ -236,7 +236,7 @@ pub(crate) const RESUME_HEADER: &str = "x-pico-resume";
 /// The header in which an attempt to resume states how long its agent has been silent.
 pub(crate) const SILENCE_HEADER: &str = "x-pico-silence";
 
-/// The header that states whether the entry node has checked a call (`spec/protection.md`).
+/// The header that states whether the entry node has checked a call (`spec/link.md`).
 pub(crate) const CHECKED_HEADER: &str = "x-pico-checked";
 
 /// The header that names the entry node of a UDP flow (`spec/udp.md`).

@@ -187,7 +187,7 @@ profile](profiles.md#selecting-the-server).
 
 A `PICO_*` variable that no command reads and that the file does not expand causes a warning if \
 its name resembles a setting, or has a word such as `AUTH` or `PASSWORD`. A \
-[misspelled security setting](protection.md#empty-and-misspelled-settings) is treated like an \
+[misspelled security setting](access.md#empty-and-misspelled-settings) is treated like an \
 empty variable.
 
 A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \

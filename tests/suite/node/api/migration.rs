@@ -1,4 +1,4 @@
-//! Stored rules admit nobody whom they refused in the release that wrote them (`spec/protection.md`).
+//! Stored rules admit nobody whom they refused in the release that wrote them (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::api::recovery::save;

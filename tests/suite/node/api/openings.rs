@@ -1,4 +1,4 @@
-//! A refused visit stays refused unless a later operation has granted it (`spec/protection.md`).
+//! A refused visit stays refused unless a later operation has granted it (`spec/access.md`).
 //!
 //! Each operation is labeled with the visits that it names. Nothing here knows how rules combine.
 //! A public port leads only to an agent that asks for it, unless the port itself is granted.

@@ -1,4 +1,4 @@
-//! An endpoint is closed unless it is protected or declared public (`spec/protection.md`).
+//! An endpoint is closed unless it is protected or declared public (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::connections::inherit::{PASSWORD, TOKEN, node};

@@ -1,4 +1,4 @@
-//! The grant of a trial server to the clients on its own machine (`spec/protection.md`).
+//! The grant of a trial server to the clients on its own machine (`spec/access.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::node::connections::tcp::accept;

@@ -1,4 +1,4 @@
-//! The private links of an agent's listeners (`spec/private-links.md`).
+//! The private links of an agent's listeners (`spec/access.md`).
 
 use super::Agent;
 use crate::driver::process;
