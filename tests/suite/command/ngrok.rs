@@ -1,4 +1,4 @@
-//! The flags and commands of ngrok (`spec/commands.md`).
+//! The flags and commands of ngrok.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 

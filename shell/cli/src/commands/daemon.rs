@@ -1,4 +1,4 @@
-//! How a process behaves under a service manager (`spec/service.md`).
+//! How a process behaves under a service manager (`docs/service.md`).
 
 use pico_io::config::Setting;
 use std::env;

@@ -1,4 +1,4 @@
-//! Flags and commands that users of ngrok and similar tools type out of habit (`spec/commands.md`).
+//! Flags and commands that users of ngrok and similar tools type out of habit.
 //!
 //! A flag is accepted only if Pico has one with the same meaning. Every other flag is an error that
 //! names the alternative, because ignoring a flag could leave a service unprotected.

@@ -1,4 +1,4 @@
-//! `pico service`: runs a command at boot, under the system's service manager (`spec/service.md`).
+//! `pico service`: runs a command at boot, under the system's service manager (`docs/service.md`).
 
 mod account;
 mod check;

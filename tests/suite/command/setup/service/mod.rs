@@ -1,4 +1,4 @@
-//! `pico service`, with a temporary root and stubs of the managers' programs (`spec/service.md`).
+//! `pico service`, with a temporary root and stubs of the managers' programs (`docs/service.md`).
 
 mod install;
 mod process;
