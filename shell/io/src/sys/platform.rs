@@ -2,7 +2,7 @@
 //! threads.
 //!
 //! A runtime only moves bytes and reports readiness. Socket options, retries, budgets and the
-//! interpretation of errors belong to the shell. `docs/runtimes.md` explains how to write
+//! interpretation of errors belong to the shell. `docs/crates.md` explains how to write
 //! and test a runtime.
 
 use bytes::BytesMut;
