@@ -26,11 +26,11 @@ impl Auth {
 macro_rules! port_auth {
     ($name:literal, $($files:ident).+) => {
         &[
-            key(concat!($name, ".keys-file"), "FILE!", "")
+            key(concat!($name, ".keys-file"), "FILE", "").security()
                 .help("Require a token from pico token create, signed with one of the keys in \
                        this file")
                 .set(|s, text| tls::set_file(&mut s.$($files).+.keys, text)),
-            key(concat!($name, ".rules-file"), "FILE!", "")
+            key(concat!($name, ".rules-file"), "FILE", "").security()
                 .help("Require a JWT that matches a rule in this file. The rules list trusted \
                        issuers (OIDC, JWKS) and the endpoints that their tokens may use")
                 .set(|s, text| tls::set_file(&mut s.$($files).+.rules, text)),

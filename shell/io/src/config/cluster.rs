@@ -97,7 +97,8 @@ const LOCAL_CLUSTER: &[Key<Cluster>] = &[
     key("drain-delay", "DURATION", "3s")
         .help("How long a stopping node keeps serving new requests")
         .set(|s, text| parse_duration(text).map(|found| s.drain_delay = found)),
-    key("server-config", "FILE!", "")
+    key("server-config", "FILE", "")
+        .security()
         .help("Configuration file for pico server, read each time a node starts")
         .set(|s, text| set_file(&mut s.server_config, text)),
 ];

@@ -9,17 +9,7 @@ use std::path::Path;
 pub(crate) struct Key<S> {
     /// The dotted name, such as `proxy.bind-addr`.
     pub(super) name: &'static str,
-    /// The placeholder for the value in `--help`. A trailing `...` marks a list: the key can be
-    /// repeated, each value is appended, and an empty value clears the list.
-    ///
-    /// A final `!` marks a security setting, which is off or weaker without a value. Its flag must
-    /// not be empty, and a blank key or variable is reported.
-    ///
-    /// A final `^` marks an agent's key that a node has too, with a value that the two cannot
-    /// share. Its variable starts with `PICO_AGENT_`, because they often share an environment.
-    ///
-    /// A final `?` marks a switch: `--name` means `--name=true`, and `--no-name` means false.
-    pub(super) value_syntax: &'static str,
+    syntax: Syntax,
     /// The default value as a user would write it, a description in parentheses if the default is
     /// not a literal value, or an empty string if there is no default. `pico config show --json`
     /// prints this text.
@@ -32,6 +22,24 @@ pub(crate) struct Key<S> {
     parser: Parser<S>,
 }
 
+/// How the value of a key is written.
+#[derive(Clone, Copy)]
+struct Syntax {
+    /// The placeholder for the value in `--help`, such as `HOST:PORT`.
+    placeholder: &'static str,
+    shape: Shape,
+    is_security_setting: bool,
+    has_agent_variable: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Single,
+    Switch,
+    List,
+    ListOfMappings,
+}
+
 #[derive(Clone)]
 enum Parser<S> {
     Own(Setter<S>),
@@ -42,21 +50,62 @@ enum Parser<S> {
 /// A [`Key`] without its parser.
 pub(super) struct Declaration {
     name: &'static str,
-    value_syntax: &'static str,
+    syntax: Syntax,
     default: &'static str,
     help: &'static str,
 }
 
-/// Starts the definition of a [`Key`].
+/// Starts the definition of a [`Key`] that takes one value.
 pub(super) const fn key(
     name: &'static str,
-    value: &'static str,
+    placeholder: &'static str,
     default: &'static str,
 ) -> Declaration {
-    Declaration { name, value_syntax: value, default, help: "" }
+    let shape = Shape::Single;
+    let syntax =
+        Syntax { placeholder, shape, is_security_setting: false, has_agent_variable: false };
+    Declaration { name, syntax, default, help: "" }
+}
+
+/// Starts the definition of a [`Key`] that can be repeated. Each value is appended, and an empty
+/// value clears the list.
+pub(super) const fn list(
+    name: &'static str,
+    item: &'static str,
+    default: &'static str,
+) -> Declaration {
+    let mut list = key(name, item, default);
+    list.syntax.shape = Shape::List;
+    list
 }
 
 impl Declaration {
+    /// Lets a file write each item of a list as a mapping, instead of `key=value,key=value`.
+    pub(super) const fn with_mappings(mut self) -> Self {
+        self.syntax.shape = Shape::ListOfMappings;
+        self
+    }
+
+    /// Makes `--name` mean `--name=true`, and `--no-name` mean `--name=false`.
+    pub(super) const fn switch(mut self) -> Self {
+        self.syntax.shape = Shape::Switch;
+        self
+    }
+
+    /// Marks a security setting, which is off or weaker without a value. Its flag must not be
+    /// empty, and a blank key or variable is reported.
+    pub(super) const fn security(mut self) -> Self {
+        self.syntax.is_security_setting = true;
+        self
+    }
+
+    /// Starts the key's variable with `PICO_AGENT_`. A node has the same key and often the same
+    /// environment, but cannot share the value.
+    pub(super) const fn with_agent_variable(mut self) -> Self {
+        self.syntax.has_agent_variable = true;
+        self
+    }
+
     pub(super) const fn help(self, help: &'static str) -> Self {
         Self { help, ..self }
     }
@@ -71,14 +120,8 @@ impl Declaration {
 
     const fn with_parser<S>(self, parser: Parser<S>) -> Key<S> {
         assert!(!self.help.is_empty(), "every key needs a description");
-        Key {
-            name: self.name,
-            value_syntax: self.value_syntax,
-            default: self.default,
-            help: self.help,
-            is_hidden: false,
-            parser,
-        }
+        let Self { name, syntax, default, help } = self;
+        Key { name, syntax, default, help, is_hidden: false, parser }
     }
 }
 
@@ -138,26 +181,34 @@ impl<S> Key<S> {
         }
     }
 
-    pub(super) fn is_list(&self) -> bool {
-        self.value_syntax.contains("...")
+    /// Starts the definition of a key that differs from this key only in its name and parser.
+    pub(super) const fn declare_as(&self, name: &'static str) -> Declaration {
+        Declaration { name, syntax: self.syntax, default: self.default, help: self.help }
     }
 
-    pub(super) fn is_security_setting(&self) -> bool {
-        self.value_syntax.ends_with('!')
+    pub(super) const fn is_list(&self) -> bool {
+        matches!(self.syntax.shape, Shape::List | Shape::ListOfMappings)
+    }
+
+    pub(super) fn takes_mappings(&self) -> bool {
+        self.syntax.shape == Shape::ListOfMappings
+    }
+
+    pub(super) const fn is_security_setting(&self) -> bool {
+        self.syntax.is_security_setting
     }
 
     pub(super) fn is_switch(&self) -> bool {
-        self.value_syntax.ends_with('?')
+        self.syntax.shape == Shape::Switch
     }
 
-    /// Returns the value placeholder without its markers, such as `HOST:PORT`.
-    pub(super) fn placeholder(&self) -> &'static str {
-        self.value_syntax.trim_end_matches(['!', '^', '?']).trim_end_matches("...")
+    pub(super) const fn placeholder(&self) -> &'static str {
+        self.syntax.placeholder
     }
 
     /// Returns the name of the key's environment variable.
     pub(super) fn env_var_name(&self) -> String {
-        let prefix = if self.value_syntax.ends_with('^') { "agent." } else { "" };
+        let prefix = if self.syntax.has_agent_variable { "agent." } else { "" };
         env_var_name(&format!("{prefix}{}", self.name))
     }
 
@@ -251,29 +302,29 @@ mod tests {
         assert_eq!(env_var_name("proxy.bind-addr"), "PICO_PROXY_BIND_ADDR");
     }
 
-    /// Returns sample values for a value placeholder, at least one of which differs from any
+    /// Returns sample values for a key, at least one of which differs from any
     /// default.
-    fn sample_values(value: &str) -> Vec<&str> {
-        match value {
+    fn sample_values<S>(key: &Key<S>) -> Vec<&'static str> {
+        match key.placeholder() {
+            "HOST:PORT" if key.is_list() => vec!["node-9:9"],
             "HOST:PORT" => vec!["127.0.0.1:9"],
-            "HOST:PORT..." => vec!["node-9:9"],
-            "bind-addr=HOST:PORT,endpoint=NAME..." => vec!["bind-addr=:9,endpoint=db"],
+            "bind-addr=HOST:PORT,endpoint=NAME" => vec!["bind-addr=:9,endpoint=db"],
             "DURATION" => vec!["7s", "7m"],
             "NUMBER" => vec!["2", "3"],
             "NUMBER|off" => vec!["2", "off"],
             "SIZE" => vec!["256KiB"],
-            "[IP:]PORT[-LAST]..." => vec!["20000-29999"],
+            "[IP:]PORT[-LAST]" => vec!["20000-29999"],
             "RATE" => vec!["1Mbit"],
             "PERCENT|off" => vec!["30%", "off"],
             "PERCENT" => vec!["30%"],
-            "NETWORK..." => vec!["10.0.0.0/8"],
-            "METHOD..." => vec!["put"],
-            "PATH..." => vec!["/other"],
-            "PATTERN..." => vec!["shop-*"],
-            "REASON..." => vec!["shutdown"],
-            "NAME" | "NAME..." | "DIR" | "FILE" | "FILE..." | "TOKEN" => vec!["other"],
-            "KEY..." => vec!["c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U="],
-            "EMAIL" | "ACCOUNT..." => vec!["me@example.com"],
+            "NETWORK" => vec!["10.0.0.0/8"],
+            "METHOD" => vec!["put"],
+            "PATH" => vec!["/other"],
+            "PATTERN" => vec!["shop-*"],
+            "REASON" => vec!["shutdown"],
+            "NAME" | "DIR" | "FILE" | "TOKEN" => vec!["other"],
+            "KEY" => vec!["c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U="],
+            "EMAIL" | "ACCOUNT" => vec!["me@example.com"],
             "URL" => vec!["http://other:9"],
             "LEVEL" => vec!["error", "warn,process=debug"],
             words => words.split('|').collect(),
@@ -294,7 +345,7 @@ mod tests {
         }
         for key in keys.iter().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
-            for other in sample_values(key.value_syntax.trim_end_matches(['!', '^', '?'])) {
+            for other in sample_values(key) {
                 let mut settings = S::default();
                 assert_eq!(key.set(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;
@@ -309,11 +360,11 @@ mod tests {
     }
 
     fn check_keywords<S: Default + Debug>(keys: &Keys<S>) {
-        for key in
-            keys.iter().filter(|key| key.value_syntax.contains('|') || key.value_syntax == "LEVEL")
+        for key in keys
+            .iter()
+            .filter(|key| key.placeholder().contains('|') || key.placeholder() == "LEVEL")
         {
-            for word in sample_values(key.placeholder()).into_iter().filter(|word| *word != "HOST")
-            {
+            for word in sample_values(key).into_iter().filter(|word| *word != "HOST") {
                 let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
                     let mut settings = S::default();
                     assert_eq!(key.set(&mut settings, &text), Ok(()), "{}", key.name);

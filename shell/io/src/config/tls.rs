@@ -61,21 +61,21 @@ impl Tls {
 macro_rules! port_tls {
     ($name:literal, $($files:ident).+) => {
         &[
-            key(concat!($name, ".cert"), "FILE...!", "")
+            list(concat!($name, ".cert"), "FILE", "").security()
                 .help("Enable TLS with this certificate chain (PEM). If there are several, SNI \
                        selects the certificate")
                 .set(|s, text| tls::append_paths(&mut s.$($files).+.cert, text)),
-            key(concat!($name, ".key"), "FILE...", "")
+            list(concat!($name, ".key"), "FILE", "")
                 .help("Private key (PEM), if it is not in the certificate file. Several keys may \
                        be given in any order")
                 .set(|s, text| tls::append_paths(&mut s.$($files).+.key, text)),
-            key(concat!($name, ".client-ca"), "FILE!", "")
+            key(concat!($name, ".client-ca"), "FILE", "").security()
                 .help("Enable mTLS: accept client certificates issued by the CAs in this file")
                 .set(|s, text| tls::set_file(&mut s.$($files).+.client_ca, text)),
             key(concat!($name, ".client-auth"), "optional|required", "(required)")
                 .help("Whether a client certificate is required or optional when client-ca is set")
                 .set(|s, text| tls::set_client_auth(&mut s.$($files).+.client_auth, text)),
-            key(concat!($name, ".crl"), "FILE!", "")
+            key(concat!($name, ".crl"), "FILE", "").security()
                 .help("Certificate revocation lists (CRLs) for client certificates")
                 .set(|s, text| tls::set_file(&mut s.$($files).+.crl, text)),
             key(concat!($name, ".accept-plain"), "true|false", "false")

@@ -65,7 +65,8 @@ impl Default for InspectorSettings {
 }
 
 pub(super) const KEYS: &[Key<Agent>] = &[
-    key("inspect", "true|false?", "(true for pico http on a terminal, otherwise false)")
+    key("inspect", "true|false", "(true for pico http on a terminal, otherwise false)")
+        .switch()
         .help("Show requests and responses on a web page that only you can open")
         .set(|a, text| flag(text).map(|found| a.inspector.enabled = Some(found))),
     key("inspector.port", "PORT", "(4040, or the next free port)")

@@ -68,7 +68,7 @@ fn groups() -> Vec<(&'static str, &'static [Key<Agent>])> {
 fn service_keys(section: Section) -> &'static [Key<Agent>] {
     let keys = ListenerKey::agent_wide(section).map(|ListenerKey { key: own, .. }| {
         let name = format!("service.{}", own.name).leak();
-        key(name, own.value_syntax, own.default).help(own.help).set_by_name(set_default)
+        own.declare_as(name).set_by_name(set_default)
     });
     keys.collect::<Vec<_>>().leak()
 }
@@ -178,7 +178,8 @@ const TUNNEL: &[Key<Agent>] = &[
 ];
 
 /// The key that enables the admin port.
-const ADMIN: &[Key<Agent>] = &[key("admin.bind-addr", "HOST:PORT^", "")
+const ADMIN: &[Key<Agent>] = &[key("admin.bind-addr", "HOST:PORT", "")
+    .with_agent_variable()
     .help(
         "Address to listen on for /health, /ready and /metrics. If not set, the agent opens no \
            port. Agents ignore PICO_ADMIN_BIND_ADDR, which is for nodes",

@@ -8,7 +8,7 @@ use super::health_check::{THRESHOLD_MAX, parse_interval, parse_probe};
 use super::listener::ListenerSettings;
 use super::public_ports::{self, PortRequest};
 use super::{HttpVersion, headers, parse_host_header};
-use crate::config::key::{Declaration, Key, Setter, key};
+use crate::config::key::{Declaration, Key, Setter, key, list};
 use crate::config::tls::{self, client_tls};
 use crate::config::value::{flag, parse_count, parse_duration, parse_positive_duration};
 use crate::parse::suggest::parse_keyword;
@@ -120,14 +120,14 @@ const ROWS: &[ListenerKey] = &[
         )
         .store(|l, text| flag(text).map(|found| l.tls.insecure = found))
         .place(Tls, &[Http], &[Agent, Listener, Route]),
-    key("request-headers", "NAME:VALUE...", "")
+    list("request-headers", "NAME:VALUE", "")
         .help(
             "Set a header of requests to services. {client_ip} stands for the client's \
              address. An empty value removes the header",
         )
         .store(|l, text| headers::add_rule(&mut l.headers.request, text))
         .place(Headers, &[Http, Folder], &[Agent, Listener, Route]),
-    key("response-headers", "NAME:VALUE...", "")
+    list("response-headers", "NAME:VALUE", "")
         .help("Set a header of services' responses. An empty value removes the header")
         .store(|l, text| headers::add_rule(&mut l.headers.response, text))
         .place(Headers, &[Http, Folder], &[Agent, Listener, Route]),
@@ -159,14 +159,16 @@ const ROWS: &[ListenerKey] = &[
             parse_count(text, THRESHOLD_MAX).map(|found| l.health.timing.healthy_threshold = found)
         })
         .place(Health, &[Http, Tcp], &[Agent, Listener]),
-    key("access.users-file", "FILE!", "")
+    key("access.users-file", "FILE", "")
+        .security()
         .help(
             "Require HTTP Basic authentication with the users in this file, one name:password \
              per line",
         )
         .set_by_name(set_access)
         .place(Access, &[Http, Folder], &[Agent, Listener]),
-    key("access.private", "true|false!", "false")
+    key("access.private", "true|false", "false")
+        .security()
         .help(
             "Allow only HTTP clients that have opened the link that the agent prints, and only \
              TCP clients that present a token of the same user as the agent's token",
@@ -234,18 +236,17 @@ impl ListenerKey {
 
     fn from_rule_key(rule_key: &rules::Key) -> Option<Self> {
         let agent = rule_key.agent.as_ref()?;
-        let (kinds, marker): (&[_], _) = match agent.effect {
-            Effect::RestrictsClients => (&[Http, Folder, Tcp, Udp], "!"),
-            Effect::RestrictsRequests => (&[Http, Folder], "!"),
-            Effect::ExemptsRequests => (&[Http, Folder], ""),
+        let name = format!("access.{}", rule_key.name).leak();
+        let key = match rule_key.item_placeholder() {
+            Some(item) => list(name, item, ""),
+            None => key(name, "true|false", "false"),
         };
-        let (value_syntax, default) = match rule_key.item_placeholder() {
-            Some(item) => (format!("{item}...{marker}"), ""),
-            None => (format!("true|false{marker}"), "false"),
+        let (key, kinds): (_, &[_]) = match agent.effect {
+            Effect::RestrictsClients => (key.security(), &[Http, Folder, Tcp, Udp]),
+            Effect::RestrictsRequests => (key.security(), &[Http, Folder]),
+            Effect::ExemptsRequests => (key, &[Http, Folder]),
         };
-        let name = format!("access.{}", rule_key.name);
-        let key = key(name.leak(), value_syntax.leak(), default).help(agent.help);
-        Some(key.set_by_name(set_access).place(Access, kinds, &[Agent, Listener]))
+        Some(key.help(agent.help).set_by_name(set_access).place(Access, kinds, &[Agent, Listener]))
     }
 
     pub(crate) const fn name(&self) -> &'static str {

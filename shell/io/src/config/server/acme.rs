@@ -1,7 +1,7 @@
 //! The `acme.*` keys, which configure automatic certificates.
 
 use super::Server;
-use crate::config::key::{Key, key};
+use crate::config::key::{Key, key, list};
 use crate::config::value::{
     flag, parse_host_name, parse_listen_address, parse_optional, split_list,
 };
@@ -68,7 +68,8 @@ pub(super) struct RawSettings {
 }
 
 pub(super) const KEYS: &[Key<Server>] = &[
-    key("acme.domains", "NAME...!", "")
+    list("acme.domains", "NAME", "")
+        .security()
         .help(
             "Obtain and renew a certificate for this name, such as example.com or \
                *.example.com, and enable HTTPS on the proxy port",

@@ -1,7 +1,7 @@
 //! Configuration keys for the history and the webhook.
 
 use super::Server;
-use crate::config::key::{Key, key};
+use crate::config::key::{Key, key, list};
 use crate::config::value::{append_parsed, flag, parse_duration, split_list};
 use crate::config::{ConfigErrors, tls};
 use crate::parse::suggest::parse_or_suggest;
@@ -43,7 +43,8 @@ pub(super) const KEYS: &[Key<Server>] = &[
             s.history.webhook_url = text.into();
             Ok(())
         }),
-    key("webhook.secret-file", "FILE!", "")
+    key("webhook.secret-file", "FILE", "")
+        .security()
         .help(
             "File with the secret that signs the webhook's requests, such as a key from pico \
                keygen",
@@ -59,15 +60,15 @@ pub(super) const KEYS: &[Key<Server>] = &[
             s.history.webhook.delay = found;
             Ok(())
         }),
-    key("webhook.endpoints", "PATTERN...", "")
+    list("webhook.endpoints", "PATTERN", "")
         .help("Report only endpoints that match this pattern, such as acme-*")
         .set(|s, text| append_parsed(&mut s.history.webhook.endpoints, text, parse_patterns)),
-    key("webhook.ignore-endpoints", "PATTERN...", "")
+    list("webhook.ignore-endpoints", "PATTERN", "")
         .help("Do not report endpoints that match this pattern, such as preview-*")
         .set(|s, text| {
             append_parsed(&mut s.history.webhook.ignored_endpoints, text, parse_patterns)
         }),
-    key("webhook.ignore-reasons", "REASON...", "")
+    list("webhook.ignore-reasons", "REASON", "")
         .help("Do not report outages with this reason, such as shutdown")
         .set(|s, text| append_parsed(&mut s.history.webhook.ignored_reasons, text, parse_reasons)),
     key("webhook.text-only", "true|false", "false")
@@ -75,7 +76,8 @@ pub(super) const KEYS: &[Key<Server>] = &[
             "Send only the text field, for chats that reject the other fields, such as Mattermost",
         )
         .set(|s, text| flag(text).map(|found| s.history.webhook.is_text_only = found)),
-    key("webhook.tls.root-cas", "FILE!", "")
+    key("webhook.tls.root-cas", "FILE", "")
+        .security()
         .help("PEM file with CAs to trust for webhook.url, in addition to the system's")
         .set(|s, text| tls::set_file(&mut s.history.root_cas, text)),
 ];

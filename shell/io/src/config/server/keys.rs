@@ -4,7 +4,7 @@ use super::{
     FIELDS_MAX, HEAD_MAX, SECURITY_LEVEL_KEY, Server, acme, fixed_ports, public_ports, quotas,
 };
 use crate::config::auth::port_auth;
-use crate::config::key::{Key, Keys, key};
+use crate::config::key::{Key, Keys, key, list};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
     FOREVER, add_off_to_error, append_parsed, flag, parse_count, parse_duration, parse_host_name,
@@ -102,19 +102,21 @@ const PROXY: &[Key<Server>] = &[
             s.node.https_port = Some(port.ok_or_else(wrong)?);
             Ok(())
         }),
-    key("proxy.ports", "[IP:]PORT[-LAST]...", "")
+    list("proxy.ports", "[IP:]PORT[-LAST]", "")
         .help(
             "Ports and ranges from which TCP and UDP endpoints get public ports at run time. The \
                node's own ports are skipped. The default IP address is that of proxy.bind-addr",
         )
         .set(|s, text| public_ports::append(&mut s.node.public_ports, text)),
-    key("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME...", "")
+    list("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME", "")
+        .with_mappings()
         .help(
             "Public port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
                require a PROXY protocol header. In a file, each port is a mapping with these keys",
         )
         .set(|s, text| fixed_ports::append_ports(&mut s.fixed_ports, text)),
-    key("proxy.udp", "bind-addr=HOST:PORT,endpoint=NAME...", "")
+    list("proxy.udp", "bind-addr=HOST:PORT,endpoint=NAME", "")
+        .with_mappings()
         .help("Public port whose datagrams all go to one UDP endpoint")
         .set(|s, text| fixed_ports::append_ports(&mut s.udp_ports, text)),
     key("proxy.udp-reply-rate", "RATE", "100Mbit")
@@ -210,7 +212,7 @@ const PROXY_LIMITS: &[Key<Server>] = &[
 
 /// Keys that control how the proxy port accepts and forwards requests.
 const PROXY_FORWARDING: &[Key<Server>] = &[
-    key("proxy.trusted-proxies", "NETWORK...", "")
+    list("proxy.trusted-proxies", "NETWORK", "")
         .help(
             "Network (CIDR) of an HTTP proxy or load balancer whose X-Forwarded-* headers are \
                trusted",
@@ -228,7 +230,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
             let found = parse_keyword(text, &[("append", false), ("client", true)]);
             found.map(|only| s.node.forwards_only_client = only)
         }),
-    key("proxy.layer4-proxies", "NETWORK...", "(proxy.trusted-proxies)")
+    list("proxy.layer4-proxies", "NETWORK", "(proxy.trusted-proxies)")
         .help(
             "Network (CIDR) of a layer 4 (TCP) load balancer. Its PROXY protocol headers are \
                trusted, and its health checks of proxy.tcp ports do not reach services",
@@ -240,7 +242,8 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
                proxy and redirect ports. Only proxy.layer4-proxies can then connect",
         )
         .set(|s, text| flag(text).map(|found| s.proxy_protocol.proxy = found)),
-    key("proxy.endpoints-file", "FILE!", "")
+    key("proxy.endpoints-file", "FILE", "")
+        .security()
         .help("YAML file with per-endpoint rules: custom domains and access control")
         .set(|s, text| tls::set_file(&mut s.endpoints_file, text)),
     key("proxy.error-page", "FILE", "(a built-in page)")
@@ -396,7 +399,8 @@ const ADMIN: &[Key<Server>] = &[
                token. If false, they get only /health, /ready and /metrics",
         )
         .set(|s, text| flag(text).map(|on| s.node.remote_status = on)),
-    key("admin.allowed-hosts", "NAME...!", "")
+    list("admin.allowed-hosts", "NAME", "")
+        .security()
         .help(
             "Host name that the admin port accepts besides IP addresses and localhost. If not \
                set, the port rejects other names only if it is on loopback and requires no token",
@@ -438,7 +442,7 @@ const CLUSTER: &[Key<Server>] = &[
     key("cluster.name", "NAME", "pico")
         .help("Name of the cluster, at most 64 characters")
         .set(|s, text| parse_name(text).map(|found| s.cluster_name = found)),
-    key("cluster.join", "HOST:PORT...", "")
+    list("cluster.join", "HOST:PORT", "")
         .help(
             "Gossip address of a node to join. May also be a host name that resolves to \
                several nodes, or a DNS SRV name (_service._tcp.example.com) without a port",
@@ -464,16 +468,19 @@ const CLUSTER: &[Key<Server>] = &[
             s.node.shortcut_requests = u32::try_from(many).unwrap_or(u32::MAX);
             Ok(())
         }),
-    key("cluster.keys", "KEY...!", "")
+    list("cluster.keys", "KEY", "")
+        .security()
         .help(
             "Shared key from pico keygen that encrypts and authenticates traffic between \
                nodes. The first key encrypts, and all keys are accepted",
         )
         .set(|s, text| append_parsed(&mut s.keys, text, parse_key_list)),
-    key("cluster.keys-file", "FILE!", "")
+    key("cluster.keys-file", "FILE", "")
+        .security()
         .help("File with cluster keys, one per line, used in addition to cluster.keys")
         .set(|s, text| tls::set_file(&mut s.keys_file, text)),
-    key("cluster.revocations-file", "FILE!", "")
+    key("cluster.revocations-file", "FILE", "")
+        .security()
         .help("File that stores token revocations (see pico revoke) across restarts")
         .set(|s, text| tls::set_file(&mut s.revocations_file, text)),
     key("cluster.insecure", "true|false", "false")
@@ -486,7 +493,8 @@ const CLUSTER: &[Key<Server>] = &[
 
 /// A key that stored configurations have. It remains a security setting, because an empty or
 /// misspelled level would change the meaning of stored rules.
-const SECURITY_LEVEL: &[Key<Server>] = &[key(SECURITY_LEVEL_KEY, "1|2|3!", "")
+const SECURITY_LEVEL: &[Key<Server>] = &[key(SECURITY_LEVEL_KEY, "1|2|3", "")
+    .security()
     .help("3 if the stored rules and ports were written for security level 3")
     .set(|s: &mut Server, text| {
         let parse = |text: &str| parse_keyword(text, &[("1", false), ("2", false), ("3", true)]);
@@ -496,7 +504,8 @@ const SECURITY_LEVEL: &[Key<Server>] = &[key(SECURITY_LEVEL_KEY, "1|2|3!", "")
 
 /// Storage that outlasts a restart.
 const STATE: &[Key<Server>] = &[
-    key("state-dir", "DIR!", "")
+    key("state-dir", "DIR", "")
+        .security()
         .help(
             "Directory in which the node keeps cluster state, such as rules, token revocations, \
              certificates and the history, across restarts. It is created if necessary. Each node \
@@ -504,7 +513,8 @@ const STATE: &[Key<Server>] = &[
              ~/.local/state/pico by default",
         )
         .set(|s, text| tls::set_file(&mut s.state_dir, text)),
-    key("require-state", "true|false!", "false")
+    key("require-state", "true|false", "false")
+        .security()
         .help(
             "Admit nobody if state-dir has no state, until the node has copied it from another \
              node, or you run pico restore or pico node stop-waiting",

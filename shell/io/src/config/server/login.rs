@@ -1,7 +1,7 @@
 //! Configuration keys for browser login.
 
 use super::Server;
-use crate::config::key::{Key, key};
+use crate::config::key::{Key, key, list};
 use crate::config::value::{append_parsed, flag, parse_long_duration, parse_optional, split_list};
 use crate::config::{ConfigErrors, tls};
 use crate::login::{Protocol, Provider, claims, parse_secure_url, secrets};
@@ -31,7 +31,8 @@ pub(super) struct RawSettings {
 }
 
 pub(super) const KEYS: &[Key<Server>] = &[
-    key("login.issuer", "URL!", "")
+    key("login.issuer", "URL", "")
+        .security()
         .help("Issuer URL of the OpenID Connect provider for browser login, or https://github.com")
         .set(|s, text| tls::name(&mut s.raw_login.issuer, text)),
     key("login.client-id", "NAME", "")
@@ -39,7 +40,8 @@ pub(super) const KEYS: &[Key<Server>] = &[
         .set(|s, text| {
             parse_optional(text, parse_ascii_word).map(|found| s.raw_login.client_id = found)
         }),
-    key("login.client-secret-file", "FILE!", "")
+    key("login.client-secret-file", "FILE", "")
+        .security()
         .help(
             "File with the application's client secret, which also protects the session cookies. \
                Further lines keep the sessions of earlier secrets valid",
@@ -58,10 +60,10 @@ pub(super) const KEYS: &[Key<Server>] = &[
     key("login.trust-email", "true|false", "false")
         .help("Treat every email address as verified. Safe only if users cannot choose theirs")
         .set(|s, text| flag(text).map(|found| s.raw_login.trusts_email = found)),
-    key("login.base-scopes", "NAME...", "")
+    list("login.base-scopes", "NAME", "")
         .help("Scopes to request instead of email and profile, or GitHub's user:email and read:org")
         .set(|s, text| append_parsed(&mut s.raw_login.base_scopes, text, parse_scopes)),
-    key("login.scopes", "NAME...", "")
+    list("login.scopes", "NAME", "")
         .help("Scopes to request in addition to openid, email and profile, such as groups")
         .set(|s, text| append_parsed(&mut s.raw_login.scopes, text, parse_scopes)),
     key("login.groups-claim", "NAME", "groups")
@@ -80,7 +82,8 @@ pub(super) const KEYS: &[Key<Server>] = &[
             ];
             parse_keyword(text, &known).map(|found| s.raw_login.protocol = found)
         }),
-    key("login.tls.root-cas", "FILE!", "")
+    key("login.tls.root-cas", "FILE", "")
+        .security()
         .help("PEM file with CAs to trust for the provider, in addition to the system's")
         .set(|s, text| tls::set_file(&mut s.raw_login.root_cas, text)),
 ];
