@@ -1,7 +1,7 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
 use super::suggest::unknown_key_error;
-use super::{invite, yaml, yaml_aliases, yaml_errors};
+use super::{invite, yaml};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_saphyr::{DuplicateKeyPolicy, Error, Spanned};
@@ -23,11 +23,11 @@ pub(crate) fn parse_rules<T: DeserializeOwned>(
         flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
         return Vec::new();
     }
-    for (line, _, why) in yaml_errors::find_invisible_chars(text) {
+    for (line, _, why) in yaml::errors::find_invisible_chars(text) {
         flaws.warn(line, why);
     }
-    if let Some(line) = yaml_aliases::find_excessive_alias(text, values_max(text)) {
-        flaws.add(line, yaml_errors::ALIAS_EXPANSION_MESSAGE.into());
+    if let Some(line) = yaml::aliases::find_excessive_alias(text, values_max(text)) {
+        flaws.add(line, yaml::errors::ALIAS_EXPANSION_MESSAGE.into());
         return Vec::new();
     }
     let mut text = text.to_owned();
@@ -136,7 +136,7 @@ fn describe_error(error: &Error) -> String {
     } else if let Error::Message { msg, .. } = error {
         msg.clone()
     } else {
-        let why = yaml_errors::describe(error);
+        let why = yaml::errors::describe(error);
         let dashless = why.contains("did not find expected '-'");
         if dashless { "expected a dash at the start of the next rule".into() } else { why }
     }

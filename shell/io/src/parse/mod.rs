@@ -10,5 +10,3 @@ pub mod secret;
 pub mod suggest;
 pub mod text;
 pub(crate) mod yaml;
-mod yaml_aliases;
-mod yaml_errors;

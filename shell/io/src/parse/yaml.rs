@@ -1,6 +1,9 @@
 //! Parses a YAML configuration file into dotted keys with their line and column.
 
-use super::{file_name, text, yaml_aliases, yaml_errors};
+pub(super) mod aliases;
+pub(super) mod errors;
+
+use super::{file_name, text};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::budget::Budget;
 use serde_saphyr::{DuplicateKeyPolicy, Location, Options, Spanned};
@@ -74,7 +77,7 @@ pub(crate) fn read(path: &Path) -> Result<Document, String> {
     file_name::check(path).map_err(|why| format!("configuration file: {why}"))?;
     let shown = path.display();
     let source = text::read_cached(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
-    let invisible = yaml_errors::find_invisible_chars(&source);
+    let invisible = errors::find_invisible_chars(&source);
     let mut invisible: Vec<_> =
         invisible.map(|(line, column, why)| format!("{shown}:{line}:{column}: {why}")).collect();
     match parse(&source, &|name| Some(text::trim_value(&std::env::var(name).ok()?).into())) {
@@ -89,8 +92,8 @@ pub(crate) fn read(path: &Path) -> Result<Document, String> {
 type LocatedError = (Position, String);
 
 fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
-    if let Some(line) = yaml_aliases::find_excessive_alias(source, VALUES_MAX) {
-        return Err((Position(line, 1), yaml_errors::ALIAS_EXPANSION_MESSAGE.into()));
+    if let Some(line) = aliases::find_excessive_alias(source, VALUES_MAX) {
+        return Err((Position(line, 1), errors::ALIAS_EXPANSION_MESSAGE.into()));
     }
     // Let duplicate keys through the parser, so that they are reported along with all other errors.
     let options = parser_options(source, DuplicateKeyPolicy::PassThrough, VALUES_MAX);
@@ -100,8 +103,8 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
             let line = source.lines().nth(usize::try_from(at.0 - 1).unwrap_or(usize::MAX));
             (
                 at,
-                yaml_errors::quoting_hint(line.unwrap_or_default())
-                    .unwrap_or_else(|| yaml_errors::describe(&error)),
+                errors::quoting_hint(line.unwrap_or_default())
+                    .unwrap_or_else(|| errors::describe(&error)),
             )
         })?;
     let mut reader = Reader { source, env, document: Document::default(), is_in_listener: false };
@@ -123,7 +126,7 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
 /// Returns the YAML parser options, with the given policy for duplicate keys.
 ///
 /// `values` limits the size of the document after its aliases are expanded. The caller checks the
-/// aliases with [`yaml_aliases::find_excessive_alias`], so the parser's limits on their number are
+/// aliases with [`aliases::find_excessive_alias`], so the parser's limits on their number are
 /// lifted.
 pub(crate) fn parser_options(
     source: &str,
@@ -672,7 +675,7 @@ mod tests {
         let bomb = "a0: &a0 x\n".to_owned() + &(1..20).map(level).collect::<String>();
         let options = parser_options(&bomb, DuplicateKeyPolicy::Error, 1000);
         let error = serde_saphyr::from_str_with_options::<Node>(&bomb, options).err().unwrap();
-        assert!(yaml_errors::describe(&error).contains("too large"), "{error}");
+        assert!(errors::describe(&error).contains("too large"), "{error}");
     }
 
     #[test]

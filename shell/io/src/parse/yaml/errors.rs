@@ -1,6 +1,6 @@
 //! User-facing messages for YAML syntax and structure errors.
 
-use super::text::invisible_char_name;
+use crate::parse::text::invisible_char_name;
 use serde_saphyr::Error;
 use std::net::Ipv6Addr;
 
@@ -89,7 +89,7 @@ fn translate(found: &str) -> String {
     }
 }
 
-pub(super) const ALIAS_EXPANSION_MESSAGE: &str =
+pub(crate) const ALIAS_EXPANSION_MESSAGE: &str =
     "the file is too large after its YAML aliases are expanded";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
