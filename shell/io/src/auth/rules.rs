@@ -7,17 +7,19 @@ use super::rule_keys::RuleKeys;
 use super::source::{KeySource, Keys, Location, Remote};
 use crate::parse::address::split_url;
 use crate::parse::file_name::resolve;
-use crate::parse::list::{FileErrors, Items, deserialize_present, parse_each, parse_rules};
+use crate::parse::list::{
+    FileErrors, Items, TypeError, expect_mapping, expect_text, parse_each, parse_rules,
+};
+use crate::parse::suggest::unknown_key_error;
+use crate::parse::yaml::{Field, Node};
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use pico_core::internal::Role;
 use pico_core::internal::rules::clean;
-use serde::Deserialize;
 use serde_json::Value;
-use serde_saphyr::Spanned;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// A rule that accepts tokens from one issuer.
@@ -46,33 +48,32 @@ pub(super) enum EndpointsRequirement {
     Optional,
 }
 
-/// A rule as deserialized from YAML, before validation.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+/// A rule as it is written, before validation. A number is the line of the value beside it.
 struct RawRule {
     name: Option<String>,
     issuer: String,
-    audience: Spanned<Items>,
-    keys: Option<Spanned<RawKeys>>,
-    keys_ca: Option<PathBuf>,
-    keys_token_file: Option<PathBuf>,
-    #[serde(default, deserialize_with = "deserialize_present")]
-    algorithms: Option<Spanned<Option<Items>>>,
-    #[serde(default, deserialize_with = "deserialize_present", rename = "match")]
-    claims: Option<Spanned<BTreeMap<String, String>>>,
-    endpoints: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "deserialize_present")]
-    scope: Option<Spanned<Option<String>>>,
+    audience: Items,
+    keys: Option<(u64, Value)>,
+    keys_ca: Option<String>,
+    keys_token_file: Option<String>,
+    algorithms: Option<Items>,
+    claims: Option<(u64, BTreeMap<String, String>)>,
+    endpoints: Option<Items>,
+    scope: Option<(u64, String)>,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum RawKeys {
-    /// A URL or a file path.
-    At(String),
-    /// An inline JWKS.
-    Set(Value),
-}
+const KEYS: [&str; 10] = [
+    "name",
+    "issuer",
+    "audience",
+    "keys",
+    "keys-ca",
+    "keys-token-file",
+    "algorithms",
+    "match",
+    "endpoints",
+    "scope",
+];
 
 /// Parses `text`, the contents of the rules file `file`, or returns all errors with their line
 /// numbers.
@@ -90,21 +91,18 @@ pub(super) fn parse(
     let mut keys = RuleKeys::new(sources, is_reload);
     let mut rules = Vec::new();
     let mut flaws = FileErrors::default();
-    for Spanned { value, referenced, .. } in parse_rules::<RawRule>(text, SYNTAX_HELP, &mut flaws) {
-        let line = referenced.line();
-        let given =
-            value.endpoints.as_ref().map(|given| (given.referenced.line(), given.value.is_empty()));
+    for (line, value) in parse_rules(text, SYNTAX_HELP, &mut flaws, RawRule::read) {
+        let given = value.endpoints.as_ref().map(|given| (given.line, given.is_empty()));
         if endpoints == EndpointsRequirement::Required && given.is_none_or(|(_, is_empty)| is_empty)
         {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
-        let scope =
-            value.scope.as_ref().map(|scope| (scope.referenced.line(), scope.value.as_deref()));
+        let scope = value.scope.as_ref().map(|(at, scope)| (*at, scope.as_str()));
         let role = match (endpoints == EndpointsRequirement::Required, scope) {
             (true, None) => Ok(Role::User),
             (true, Some((at, _))) => Err((at, "applies only to the admin port; remove the key")),
-            (false, None | Some((_, Some("full")))) => Ok(Role::Operator),
-            (false, Some((_, Some("read")))) => Ok(Role::Reader),
+            (false, None | Some((_, "full"))) => Ok(Role::Operator),
+            (false, Some((_, "read"))) => Ok(Role::Reader),
             (false, Some((at, _))) => Err((at, "expected read or full")),
         };
         let role = role.inspect_err(|(at, why)| flaws.add(*at, format!("scope: {why}")));
@@ -194,6 +192,46 @@ fn looks_like_unsupported_pattern(value: &str) -> bool {
 const SYNTAX_HELP: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
 impl RawRule {
+    fn read(line: u64, fields: &[Field], flaws: &mut FileErrors) -> Result<Self, TypeError> {
+        for field in fields.iter().filter(|field| !KEYS.contains(&field.name.as_str())) {
+            flaws.add(field.position.line, unknown_key_error(&field.name, KEYS.into_iter()));
+        }
+        let find = |name: &str| Some(&fields.iter().find(|field| field.name == name)?.node);
+        let required =
+            |name: &str| find(name).ok_or_else(|| TypeError(line, format!("{name} is missing")));
+        let optional = |name: &str| find(name).filter(|node| !node.is_null());
+        let text = |name: &str| optional(name).map(expect_text).transpose();
+        let items = |node: &Node| Items::one_or_list(node.position.line, node);
+        let mut rule = Self {
+            name: text("name")?,
+            issuer: expect_text(required("issuer")?)?,
+            audience: items(required("audience")?)?,
+            keys: optional("keys").map(|node| (node.position.line, node.to_json())),
+            keys_ca: text("keys-ca")?,
+            keys_token_file: text("keys-token-file")?,
+            endpoints: optional("endpoints").map(items).transpose()?,
+            algorithms: None,
+            claims: None,
+            scope: None,
+        };
+        // These keys restrict the rule, so a key without a value must not count as absent.
+        if let Some(node) = find("algorithms") {
+            let none = Items::none(node.position.line);
+            rule.algorithms = Some(if node.is_null() { none } else { items(node)? });
+        }
+        if let Some(node) = find("match") {
+            let mut claims = BTreeMap::new();
+            for claim in expect_mapping(node)? {
+                claims.insert(claim.name.clone(), expect_text(&claim.node)?);
+            }
+            rule.claims = Some((node.position.line, claims));
+        }
+        if let Some(node) = find("scope") {
+            rule.scope = Some((node.position.line, text("scope")?.unwrap_or_default()));
+        }
+        Ok(rule)
+    }
+
     /// Validates the rule that starts at `line`. The result is usable only if no errors were added
     /// to `flaws`.
     fn validate(
@@ -204,21 +242,23 @@ impl RawRule {
         loaded: &mut RuleKeys,
         flaws: &mut FileErrors,
     ) -> Option<Rule> {
-        let at = self.keys.as_ref().map_or(line, |keys| keys.referenced.line());
+        let at = self.keys.as_ref().map_or(line, |(at, _)| *at);
         let keys = self.load_keys(folder, loaded).map_err(|why| format!("keys: {why}"));
         let keys = flaws.ok_or_record(at, keys);
-        if self.audience.value.is_empty() {
+        if self.audience.is_empty() {
             let why = "audience: expected at least one value; otherwise tokens issued for other \
                 applications would be accepted";
-            flaws.add(self.audience.referenced.line(), why.into());
+            flaws.add(self.audience.line, why.into());
         }
         let audience = parse_each("audience", self.audience, flaws, |one| Ok(clean(one)));
-        if let Some(blank) = self.claims.as_ref().filter(|given| given.value.is_empty()) {
+        if let Some((at, claims)) = &self.claims
+            && claims.is_empty()
+        {
             let why = "match is empty, which would accept every token of the issuer and audience; \
                 list the required claims, or remove the key";
-            flaws.add(blank.referenced.line(), why.into());
+            flaws.add(*at, why.into());
         }
-        let claims = self.claims.map(|given| given.value).unwrap_or_default();
+        let claims = self.claims.map(|(_, claims)| claims).unwrap_or_default();
         for (name, value) in
             claims.iter().filter(|(_, value)| looks_like_unsupported_pattern(value))
         {
@@ -227,11 +267,9 @@ impl RawRule {
             flaws.warn(line, format!("match: {name}: {value:?} {why}"));
         }
         let algorithms = self.algorithms.map(|given| {
-            let given =
-                Spanned::new(given.value.unwrap_or_default(), given.referenced, given.defined);
-            if given.value.is_empty() {
+            if given.is_empty() {
                 let why = "algorithms is empty; list some, or remove the key to accept all";
-                flaws.add(given.referenced.line(), why.into());
+                flaws.add(given.line, why.into());
             }
             parse_each("algorithms", given, flaws, |name| {
                 // EdDSA is the only name that is not in uppercase.
@@ -257,13 +295,13 @@ impl RawRule {
     }
 
     fn load_keys(&self, folder: &Path, loaded: &mut RuleKeys) -> Result<Keys, String> {
-        let (url, discover) = match self.keys.as_ref().map(|keys| &keys.value) {
+        let (url, discover) = match self.keys.as_ref().map(|(_, keys)| keys) {
             None => (&self.issuer, true),
-            Some(RawKeys::Set(set)) => return loaded.load_inline(set),
-            Some(RawKeys::At(at)) if at.contains("://") && !at.starts_with('{') => (at, false),
-            Some(RawKeys::At(file)) => {
+            Some(Value::String(at)) if at.contains("://") && !at.starts_with('{') => (at, false),
+            Some(Value::String(file)) => {
                 return loaded.load_from(Location::File(resolve(folder, file.as_ref())?));
             }
+            Some(set) => return loaded.load_inline(set),
         };
         if discover && !url.contains("://") {
             return Err(
@@ -272,8 +310,8 @@ impl RawRule {
             );
         }
         check_key_url(url)?;
-        let path = |key: &str, file: &Option<PathBuf>| {
-            let found = file.as_ref().map(|file| resolve(folder, file)).transpose();
+        let path = |key: &str, file: &Option<String>| {
+            let found = file.as_ref().map(|file| resolve(folder, Path::new(file))).transpose();
             found.map_err(|why| format!("{key}: {why}"))
         };
         let root_cas = path("keys-ca", &self.keys_ca)?;
@@ -325,6 +363,15 @@ mod tests {
                 "{more}"
             );
         }
+    }
+
+    #[test]
+    fn restriction_that_is_blank_or_repeated_is_an_error() {
+        for more in ["match: {sub: a, sub: b}", "match: {sub: }", "match: ", "algorithms: "] {
+            assert!(parse_rule(more, EndpointsRequirement::Optional).is_err(), "{more}");
+        }
+        let more = "match: {id: 7, verified: true}, keys-ca: , name: ";
+        assert!(parse_rule(more, EndpointsRequirement::Optional).is_ok());
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub use tcp::{parse_tcp_endpoint, parse_tcp_listener, parse_udp_listener};
 pub use token_origin::TokenOrigin;
 pub(crate) use token_origin::{Renewal, SavedLogin};
 
+use super::document::{LISTENERS_KEY, is_access_restriction};
 use super::empty::CONFIG_SETTING;
 use super::layers::{BrokenLists, Layers, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
@@ -44,7 +45,6 @@ use crate::driver::process;
 use crate::log::{Level, Logs};
 use crate::parse::address::{parse_service, split_url};
 use crate::parse::channel::{Channel, Token};
-use crate::parse::yaml::{LISTENERS_KEY, is_access_restriction};
 use crate::parse::{invite, secret};
 use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;

@@ -1,8 +1,8 @@
 //! Reads some keys of a configuration file without the others.
 
+use super::document::{Entry, LISTENERS_KEY, Problem, ROUTES_KEY};
 use super::key::Keys;
 use super::{ConfigErrors, Refusal};
-use crate::parse::yaml::{self, Entry, LISTENERS_KEY, ROUTES_KEY};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -20,23 +20,27 @@ impl<S: Default> Keys<S> {
     /// Reads a file, and validates the values of the keys that are wanted. The other values are not
     /// parsed, so no address is resolved, no file is opened, and their variables can be unset.
     pub fn read_file(&self, path: &Path, is_wanted: fn(&str) -> bool) -> Result<FileKeys, Refusal> {
-        let document = yaml::read(path).map_err(Refusal)?;
+        let document = self.read_document(path).map_err(Refusal)?;
         let mut file = FileKeys::default();
         let mut errors = Vec::new();
-        for (position, why) in document.errors {
-            let name = why.split(':').next().unwrap_or_default();
+        for error in document.errors {
+            let name = error.key.as_str();
             let is_wanted = |name: &str| is_wanted(name) && name != HEALTH_CHECK_KEY;
             if self.find(name).is_some() && !is_wanted(name) {
                 file.other_keys.insert(name.into());
             } else if self.is_in_listener(name) && !is_wanted(&format!("service.{name}")) {
                 file.other_keys.insert(format!("{LISTENERS_KEY}.{name}"));
             } else {
-                errors.push((position, why));
+                errors.push(error);
             }
         }
         for entry in &document.entries {
             if self.find(&entry.name).is_none() {
-                errors.push((entry.key_position, self.unknown_key_error(&entry.name)));
+                errors.push(Problem::new(
+                    entry.key_position,
+                    "",
+                    self.unknown_key_error(&entry.name),
+                ));
             } else if is_wanted(&entry.name) {
                 errors.extend(self.add_value(&entry.name, entry, &mut file).err());
             } else {
@@ -46,7 +50,8 @@ impl<S: Default> Keys<S> {
         if let Some(position) = document.listeners_position {
             file.other_keys.insert(LISTENERS_KEY.into());
             if self.allowed_in_listener.is_empty() {
-                errors.push((position, format!("{LISTENERS_KEY} is only valid for pico agent")));
+                let why = format!("{LISTENERS_KEY} is only valid for pico agent");
+                errors.push(Problem::new(position, "", why));
             }
         }
         let listeners = document.listeners.iter().filter(|_| !self.allowed_in_listener.is_empty());
@@ -55,7 +60,8 @@ impl<S: Default> Keys<S> {
             {
                 let name = format!("service.{}", entry.name);
                 if !self.is_in_listener(&entry.name) {
-                    errors.push((entry.key_position, format!("unknown key {}", entry.name)));
+                    let why = format!("unknown key {}", entry.name);
+                    errors.push(Problem::new(entry.key_position, "", why));
                 } else if index == 0 && is_wanted(&name) {
                     errors.extend(self.add_value(&name, entry, &mut file).err());
                 } else {
@@ -66,8 +72,8 @@ impl<S: Default> Keys<S> {
         }
         errors.sort();
         let mut all = ConfigErrors::default();
-        for (position, why) in errors {
-            all.add(format!("{}:{position}: {why}", path.display()));
+        for error in errors {
+            all.add(format!("{}:{}: {error}", path.display(), error.position));
         }
         all.finish().map(|()| file)
     }
@@ -77,12 +83,7 @@ impl<S: Default> Keys<S> {
             || self.is_listener_key(ROUTES_KEY) && name.starts_with(ROUTES_KEY)
     }
 
-    fn add_value(
-        &self,
-        name: &str,
-        entry: &Entry,
-        file: &mut FileKeys,
-    ) -> Result<(), (yaml::Position, String)> {
+    fn add_value(&self, name: &str, entry: &Entry, file: &mut FileKeys) -> Result<(), Problem> {
         let checked = if entry.expands_to_empty {
             // The default would apply here, although the variable is probably set in production.
             Err("its environment variable is not set".into())
@@ -91,7 +92,7 @@ impl<S: Default> Keys<S> {
         } else {
             self.check_value(name, &entry.text)
         };
-        checked.map_err(|why| (entry.value_position, format!("{}: {why}", entry.name)))?;
+        checked.map_err(|why| Problem::new(entry.value_position, &entry.name, why))?;
         let has_path = name == HEALTH_CHECK_KEY && entry.text.starts_with('/');
         file.values.insert(name.into(), if has_path { "/".into() } else { entry.text.clone() });
         Ok(())

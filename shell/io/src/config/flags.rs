@@ -1,5 +1,6 @@
 //! The command-line flags, environment variables and help that are derived from configuration keys.
 
+use super::document::is_headers_key;
 use super::empty::{CONFIG_SETTING, EmptySetting};
 use super::ignored::prefixed_variables;
 use super::key::{Key, Keys, env_var_name};
@@ -8,7 +9,6 @@ use super::{ConfigErrors, ProfileSelection, Refusal, Warning};
 use crate::parse::file_name::expand_home_str;
 use crate::parse::suggest::has_segment_prefix;
 use crate::parse::text::trim_value;
-use crate::parse::yaml::is_headers_key;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
 use std::fmt::Write as _;

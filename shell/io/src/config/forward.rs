@@ -1,6 +1,7 @@
 //! The configuration of `pico forward`.
 
 use super::agent::parse_tcp_endpoint;
+use super::document::LISTENERS_KEY;
 use super::key::{Key, Keys, key};
 use super::layers::Sources;
 use super::listener_item::ListenerItem;
@@ -10,7 +11,6 @@ use super::{ConfigErrors, ProfileInUse, Refusal, SavedLogin, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_url};
 use crate::parse::channel::{Channel, Token};
-use crate::parse::yaml::LISTENERS_KEY;
 use crate::parse::{invite, secret};
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::stream::{ConnectRequest, DialProfile};

@@ -8,7 +8,6 @@ use super::{
 use super::{CLUSTER_KEYS, Cluster};
 use crate::driver::process;
 use crate::parse::file_name::expand_home;
-use crate::parse::yaml;
 use clap::{Arg, ArgMatches};
 use std::path::Path;
 
@@ -49,7 +48,8 @@ impl Kind {
 
     /// Guesses from the keys in a configuration file which command it is for.
     pub fn detect(file: &str) -> Self {
-        let Ok(document) = yaml::read(&expand_home(Path::new(file))) else { return Self::Server };
+        let path = expand_home(Path::new(file));
+        let Ok(document) = AGENT_KEYS.read_document(&path) else { return Self::Server };
         let mut names = document.entries.iter().map(|entry| entry.name.as_str());
         let is_forward = |name: &str| matches!(name, "url" | "token" | "token-file");
         let agents = |name: &str| name.starts_with("connect") || name.starts_with("service");

@@ -1,6 +1,7 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
+use super::document::{BlankKey, Entry, LISTENERS_KEY, Problem, is_headers_key};
 use super::empty::EmptySetting;
 use super::ignored::misnamed_variable_warning;
 use super::key::{InputFiles, Key, Keys};
@@ -8,7 +9,7 @@ use super::listener_item::ListenerItem;
 use super::profile::adopt_invite_cas;
 use super::{ConfigErrors, ProfileInUse, ProfileSelection, Refusal, UNAVAILABLE_MESSAGE};
 use crate::parse::suggest::{has_segment_prefix, unknown_key_error};
-use crate::parse::yaml::{self, BlankKey, Entry};
+use crate::parse::yaml;
 use crate::transport::tls::SuppliedTls;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -335,7 +336,9 @@ impl<S> Keys<S> {
         errors: &mut ConfigErrors,
     ) {
         crate::folder::hide(Path::new(path));
-        let Some(mut document) = errors.ok_or_record(yaml::read(Path::new(path))) else { return };
+        let Some(mut document) = errors.ok_or_record(self.read_document(Path::new(path))) else {
+            return;
+        };
         layers.file = Some(path.to_owned());
         layers.invisible_char_warnings = document.invisible_char_warnings;
         // Collect YAML errors and value errors together, to report them in file order.
@@ -347,13 +350,13 @@ impl<S> Keys<S> {
             }
             let name = entry.name.as_str();
             let Some(key) = self.find(name) else {
-                wrong.push((entry.key_position, self.unknown_key_error(name)));
+                wrong.push(Problem::new(entry.key_position, "", self.unknown_key_error(name)));
                 continue;
             };
             key.expand_home(&mut entry.text);
             let known = layers.assignments.contains_key(key.name);
             if let Some(why) = structure_error(key, entry, known) {
-                wrong.push((entry.value_position, format!("{name}: {why}")));
+                wrong.push(Problem::new(entry.value_position, name, why));
                 continue;
             }
             match key
@@ -370,7 +373,7 @@ impl<S> Keys<S> {
                     });
                     continue;
                 }
-                Err(why) => wrong.push((entry.value_position, format!("{name}: {why}"))),
+                Err(why) => wrong.push(Problem::new(entry.value_position, name, why)),
             }
             let given = layers.assignments.entry(key.name).or_default();
             given.values.push(entry.text.clone());
@@ -384,8 +387,9 @@ impl<S> Keys<S> {
             entries.retain_mut(|entry| {
                 let Some(key) = self.find(&format!("service.{}", entry.name)) else { return true };
                 key.expand_home(&mut entry.text);
-                let named = |why| (entry.value_position, format!("{}: {why}", entry.name));
-                key.precheck_value(&entry.text, files).map_err(|why| wrong.push(named(why))).is_ok()
+                let Err(why) = key.precheck_value(&entry.text, files) else { return true };
+                wrong.push(Problem::new(entry.value_position, &entry.name, why));
+                false
             });
         }
         for BlankKey { name, position: at, in_listener } in document.blank_keys {
@@ -399,13 +403,13 @@ impl<S> Keys<S> {
                 layers.empty_settings.push(EmptySetting { name, source: location(at) });
             }
         }
-        for (at, key, why) in document.empty_variable_warnings {
-            let message = format!("{}: {key}: {why}", location(at));
-            layers.ignored_guards.push(IgnoredGuard { key, message });
+        for warning in document.empty_variable_warnings {
+            let message = format!("{}: {warning}", location(warning.position));
+            layers.ignored_guards.push(IgnoredGuard { key: warning.key, message });
         }
         sort_by_position(&mut wrong);
-        for (at, why) in wrong {
-            errors.add(format!("{}: {why}", location(at)));
+        for error in wrong {
+            errors.add(format!("{}: {error}", location(error.position)));
         }
         layers.listeners_location = document.listeners_position.map(|at| format!("{path}:{at}"));
         if let Some(location) =
@@ -426,7 +430,7 @@ impl<S> Keys<S> {
             return format!("{name} {UNAVAILABLE_MESSAGE}");
         }
         let listeners =
-            [yaml::LISTENERS_KEY].into_iter().filter(|_| !self.allowed_in_listener.is_empty());
+            [LISTENERS_KEY].into_iter().filter(|_| !self.allowed_in_listener.is_empty());
         unknown_key_error(name, self.iter().map(|key| key.name).chain(listeners))
     }
 
@@ -458,7 +462,7 @@ impl<S> Keys<S> {
         for (number, item) in layers.listeners.iter().enumerate() {
             all.extend(item.entries.iter().map(|entry| Setting {
                 key: format!("listeners[{number}].{}", entry.name),
-                value: if yaml::is_headers_key(&entry.name) {
+                value: if is_headers_key(&entry.name) {
                     REDACTED.into()
                 } else {
                     entry.text.clone()
@@ -471,8 +475,8 @@ impl<S> Keys<S> {
 }
 
 /// Sorts errors. Inside `Keys`, the sort would be compiled for each type of settings.
-fn sort_by_position(errors: &mut [(yaml::Position, String)]) {
-    errors.sort_by_key(|(at, _)| *at);
+fn sort_by_position(errors: &mut [Problem]) {
+    errors.sort_by_key(|error| error.position);
 }
 
 /// Returns an error if a file entry is a duplicate, or a list for a key that takes a single value.

@@ -1,8 +1,9 @@
 //! The items of the `listeners` list in a configuration file, and the errors that refer to them.
 
 use super::ConfigErrors;
+use super::document::Entry;
 use crate::parse::suggest::unknown_key_error;
-use crate::parse::yaml::{Entry, Position};
+use crate::parse::yaml::Position;
 use std::fmt::Display;
 
 /// One item of the `listeners` list in the configuration file.

@@ -8,6 +8,7 @@ mod agent;
 mod auth;
 #[cfg(all(unix, feature = "cli"))]
 mod cluster;
+mod document;
 mod empty;
 pub mod endpoints;
 mod file_keys;
@@ -31,6 +32,7 @@ mod tls;
 pub(crate) mod users;
 pub mod validate;
 mod value;
+mod variables;
 
 pub use crate::log::warning::Warning;
 pub use crate::log::{Format, Level, Levels, Logs, Part};

@@ -2,6 +2,7 @@
 
 use super::listener_keys::{CERTIFICATE_KEYS, ListenerKey, Scope, Section};
 use super::{AdminAddress, Agent, inspector};
+use crate::config::document::ROUTES_KEY;
 use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, client_tls, set_file};
 use crate::config::value::{
@@ -12,7 +13,6 @@ use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_url;
 use crate::parse::secret::parse_token;
 use crate::parse::suggest::parse_keyword;
-use crate::parse::yaml::ROUTES_KEY;
 use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};

@@ -4,10 +4,10 @@ mod draft;
 
 use super::listener::ListenerSettings;
 use super::{Agent, Folder, HttpVersion, NEEDS_HTTPS, items};
+use crate::config::document::{Entry, ROUTES_KEY};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::parse_service;
-use crate::parse::yaml::{Entry, ROUTES_KEY};
 pub(super) use draft::UnvalidatedRoute;
 use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
 use pico_core::internal::agent::HeaderRules;

@@ -4,8 +4,9 @@ use crate::config::layers::BrokenLists;
 use crate::config::network_file::{self, Purpose};
 use crate::config::users::UsersFile;
 use crate::parse::file_name;
-use crate::parse::list::{FileErrors, Items, parse_each, parse_rules};
+use crate::parse::list::{FileErrors, Items, TypeError, parse_each, parse_rules};
 use crate::parse::suggest::{parse_or_suggest, unknown_key_error};
+use crate::parse::yaml::Field;
 use crate::sys::reload::Reloadable;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, Rule, Rules};
@@ -14,10 +15,7 @@ use pico_core::internal::rules::{
     AccessMode, Inheritance, InvalidRule, KEYS, Key, NOBODY, NetworkSet, RuleKeys, clean,
 };
 use pico_core::routing::{EndpointId, Hosts};
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde_saphyr::Spanned;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -125,41 +123,9 @@ impl Parsed {
     }
 }
 
-/// The keys of a rule with their values, as deserialized from YAML. A key without a value is an
-/// error, because treating it as absent would silently remove a restriction.
-struct RawRule(BTreeMap<String, Spanned<Items>>);
-
-impl<'de> Deserialize<'de> for RawRule {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_map(Self(BTreeMap::new()))
-    }
-}
-
-impl<'de> Visitor<'de> for RawRule {
-    type Value = Self;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the keys of a rule")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
-        while let Some(Spanned { value: name, referenced, defined }) =
-            map.next_key::<Spanned<String>>()?
-        {
-            let value = if [ALLOW_FILE, DENY_FILE, "hosts"].contains(&&*name)
-                || Key::find(&name).and_then(Key::placeholder).is_some()
-            {
-                map.next_value()?
-            } else if rule_keys().any(|known| known == name) {
-                Items::one(map.next_value()?)
-            } else {
-                map.next_value::<serde::de::IgnoredAny>().map(|_| Items::default())?
-            };
-            self.0.insert(name, Spanned { value, referenced, defined });
-        }
-        Ok(self)
-    }
-}
+/// The keys of a rule with their values. A key without a value is an error, because treating it as
+/// absent would silently remove a restriction.
+struct RawRule(BTreeMap<String, Items>);
 
 pub(super) const fn key_of(purpose: Purpose) -> &'static str {
     match purpose {
@@ -187,10 +153,7 @@ pub(super) fn parse(
     let mut index = PatternIndex::default();
     let mut flaws = FileErrors::default();
     let mut patterns = Vec::<EndpointPattern>::new();
-    for Spanned { mut value, referenced, .. } in
-        parse_rules::<RawRule>(text, SYNTAX_HELP, &mut flaws)
-    {
-        let line = referenced.line();
+    for (line, mut value) in parse_rules(text, SYNTAX_HELP, &mut flaws, RawRule::read) {
         let Some(endpoint) = value.take_endpoint(line, &mut flaws) else { continue };
         if value.take_hosts(&endpoint, &mut parsed.hosts, &mut flaws) && value.0.is_empty() {
             // A rule with only `hosts` defines custom domains and does not affect access control.
@@ -206,7 +169,8 @@ pub(super) fn parse(
             flaws.add(line, why);
         }
         let states_inherit = value.0.contains_key("inherit");
-        let lists = [Purpose::Allow, Purpose::Deny].map(|it| (it, value.0.remove(key_of(it))));
+        let lists = [Purpose::Allow, Purpose::Deny]
+            .map(|purpose| (purpose, value.0.remove(key_of(purpose))));
         let mut keys = RuleKeys::default();
         if lists[0].1.is_some() {
             // The rule has an allowlist, whatever its files contain.
@@ -230,7 +194,7 @@ pub(super) fn parse(
         parsed.users_files.extend(users.map(|file| (parsed.rules.len(), file)));
         for (purpose, given) in lists {
             let (key, Some(given)) = (key_of(purpose), given) else { continue };
-            if given.value.is_empty() {
+            if given.is_empty() {
                 flaws.add(line, format!("{key}: expected at least one file"));
             }
             parse_each(key, given, &mut flaws, |named| {
@@ -244,6 +208,24 @@ pub(super) fn parse(
 }
 
 impl RawRule {
+    fn read(_: u64, fields: &[Field], _: &mut FileErrors) -> Result<Self, TypeError> {
+        let mut keys = BTreeMap::new();
+        for Field { name, position, node } in fields {
+            let is_list = [ALLOW_FILE, DENY_FILE, "hosts"].contains(&name.as_str())
+                || Key::find(name).and_then(Key::placeholder).is_some();
+            let items = if is_list {
+                Items::one_or_list(position.line, node)?
+            } else if rule_keys().any(|known| known == name) {
+                Items::one(position.line, node)?
+            } else {
+                // `validate` reports the unknown key.
+                Items::none(position.line)
+            };
+            keys.insert(name.clone(), items);
+        }
+        Ok(Self(keys))
+    }
+
     fn only_denies_networks(&self) -> bool {
         let mut keys = self.0.keys().filter(|key| *key != "inherit").peekable();
         keys.peek().is_some() && keys.all(|key| key.starts_with("deny-networks"))
@@ -275,8 +257,8 @@ impl RawRule {
         flaws: &mut FileErrors,
     ) -> bool {
         let Some(given) = self.0.remove("hosts") else { return false };
-        if given.value.is_empty() {
-            flaws.add(given.referenced.line(), "hosts: expected at least one value".into());
+        if given.is_empty() {
+            flaws.add(given.line, "hosts: expected at least one value".into());
         }
         parse_each("hosts", given, flaws, |host| match endpoint.as_str().parse::<EndpointId>() {
             Ok(one) => hosts.add(&clean(host), &one).map_err(|why| format!("{host:?}: {why}")),
@@ -297,9 +279,9 @@ impl RawRule {
         let mut lines = BTreeMap::new();
         let before = flaws.len();
         for (name, given) in self.0 {
-            let line = given.referenced.line();
+            let line = given.line;
             match (name.as_str(), Key::find(&name)) {
-                (_, Some(key)) if given.value.is_empty() => {
+                (_, Some(key)) if given.is_empty() => {
                     flaws.add(line, format!("{name}: {}", key.empty_list_error()));
                 }
                 (_, Some(key)) => {
@@ -327,17 +309,16 @@ impl RawRule {
         if flaws.len() > before {
             return None;
         }
-        let rule = keys.validate(endpoint, users.is_some(), requires_tokens).map_err(
-            |InvalidRule { key, message }| {
+        match keys.validate(endpoint, users.is_some(), requires_tokens) {
+            Ok(rule) => Some((rule, users)),
+            Err(InvalidRule { key, message }) => {
                 let key = if key == "users" { USERS_FILE } else { key };
                 // A key is missing only because of the value of `access`.
-                flaws.add(
-                    lines.get(key).or(lines.get("access")).map_or(1, |line| *line),
-                    format!("{key}: {message}"),
-                );
-            },
-        );
-        Some((rule.ok()?, users))
+                let line = lines.get(key).or(lines.get("access")).map_or(1, |line| *line);
+                flaws.add(line, format!("{key}: {message}"));
+                None
+            }
+        }
     }
 }
 
@@ -363,6 +344,21 @@ mod tests {
     fn final_dot_of_an_endpoint_is_ignored() {
         let rules = parsed("- endpoint: shop.\n  methods: get\n").unwrap();
         assert!(rules.of(&"shop".parse().unwrap()).is_some_and(|rule| rule.needs_http()));
+    }
+
+    #[test]
+    fn file_of_comments_has_no_rules_but_an_empty_document_is_an_error() {
+        assert!(parsed("# - endpoint: a\n\n").is_ok());
+        assert!(parsed("---\n").is_err());
+    }
+
+    #[test]
+    fn own_key_overrides_a_merged_key_and_is_no_duplicate() {
+        let text = "- &a {endpoint: 1.10, methods: get}\n- {<<: *a, endpoint: 12e4567}\n";
+        let rules = parsed(text).unwrap();
+        for name in ["1.10", "12e4567"] {
+            assert!(rules.of(&name.parse().unwrap()).is_some_and(|rule| rule.needs_http()));
+        }
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Finds a node's configuration file if the command line names none.
 
 use crate::config::{AGENT_KEYS, FORWARD_KEYS, Kind, Refusal, SERVER_KEYS, Sources};
-use crate::parse::yaml;
 use clap::ArgMatches;
 use std::path::Path;
 
@@ -39,7 +38,8 @@ fn is_for_server() -> bool {
         |name: &str| AGENT_KEYS.find(name).is_some() || FORWARD_KEYS.find(name).is_some();
     let is_own = |name: &str| SERVER_KEYS.find(name).is_some() && !is_shared(name);
     Kind::detect(FILE_NAME) == Kind::Server
-        || yaml::read(Path::new(FILE_NAME))
+        || SERVER_KEYS
+            .read_document(Path::new(FILE_NAME))
             .is_ok_and(|file| file.entries.iter().any(|entry| is_own(&entry.name)))
 }
 

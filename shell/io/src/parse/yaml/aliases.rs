@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// a number of values that is proportional to the document's own content, up to `values_max`.
 ///
 /// The deserializer's own limits take effect only after it has allocated that many values.
-pub(crate) fn find_excessive_alias(source: &str, values_max: usize) -> Option<u64> {
+pub(super) fn find_excessive_alias(source: &str, values_max: usize) -> Option<u64> {
     if !source.contains('&') || !source.contains('*') {
         return None;
     }

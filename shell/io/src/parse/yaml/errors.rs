@@ -6,14 +6,8 @@ use std::net::Ipv6Addr;
 
 /// Describes a YAML error without the parser's terminology. The caller adds the line and column.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most variants cannot occur for these files")]
-pub(crate) fn describe(error: &Error) -> String {
+pub(super) fn describe(error: &Error) -> String {
     match error {
-        Error::DuplicateMappingKey { key: Some(key), .. } => {
-            format!("duplicate key {key}; remove one of the two")
-        }
-        Error::DuplicateMappingKey { key: None, .. } => {
-            "duplicate key; remove one of the two".into()
-        }
         Error::MultipleDocuments { .. } => {
             "a second YAML document starts here; the file must contain only one".into()
         }
@@ -89,15 +83,15 @@ fn translate(found: &str) -> String {
     }
 }
 
-pub(crate) const ALIAS_EXPANSION_MESSAGE: &str =
+pub(super) const ALIAS_EXPANSION_MESSAGE: &str =
     "the file is too large after its YAML aliases are expanded";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
 const TRANSLATIONS: [(&str, &str); 12] = [
+    ("did not find expected '-'", "expected a dash at the start of the next list item"),
     ("unclosed bracket", "this bracket is never closed"),
     ("misplaced bracket", "this closing bracket has no opening bracket"),
     ("unclosed quote", "this quote is never closed"),
-    ("expected mapping start", "expected keys and values"),
     ("found a tab", "tabs are not allowed here; indent with spaces"),
     ("tabs disallowed", "tabs are not allowed here; indent with spaces"),
     (
