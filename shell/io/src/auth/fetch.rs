@@ -1,11 +1,11 @@
 //! Fetches JWKS documents. Each fetch runs on its own thread, so a slow issuer blocks nothing else.
 
-use super::keys::without_bom;
 use super::source::{KeySource, Location, Remote};
 use crate::driver::mail::Mailboxes;
 use crate::http_client::{Client, Request, Url};
 use crate::log;
 use crate::parse::secret::read_secret_line;
+use crate::parse::text::decode_json;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use http::Method;
@@ -61,8 +61,8 @@ fn download_jwks(mut client: Client, remote: &Remote) -> Result<Vec<u8>, String>
     }
     let issuer = &*remote.url;
     let at = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-    let found = serde_json::from_slice(without_bom(&get(&mut client, &at, remote)?));
-    let found: Value = found.map_err(|_| {
+    let found = decode_json(&get(&mut client, &at, remote)?);
+    let found: Value = found.ok_or_else(|| {
         format!("{at}: the OIDC discovery document is not valid JSON; check the rule's issuer")
     })?;
     let text = |name| found.get(name).and_then(Value::as_str);

@@ -1,6 +1,7 @@
 //! Keys for verifying token signatures, and key selection by `kid` and `alg`.
 
 use super::jwk;
+use crate::parse::text::decode_lossy;
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Header, Validation, decode};
 use pico_core::gossip::Keyring;
 use pico_core::internal::digests::digest;
@@ -44,7 +45,9 @@ impl KeySet {
     /// Parses a JWKS or a single PEM public key. If the source is `public`, symmetric keys are
     /// ignored, because anyone can read them.
     pub(crate) fn parse(text: &[u8], public: bool) -> Result<Self, String> {
-        let text = without_bom(text).trim_ascii_start();
+        // The text around a PEM block can have any encoding.
+        let (text, _) = decode_lossy(text);
+        let text = text.as_bytes().trim_ascii_start();
         if matches!(text.first(), Some(b'{' | b'[')) {
             Self::from_jwks(text, public)
         } else {
@@ -164,11 +167,6 @@ impl Key {
         };
         found.map(|(algorithms, material)| Self { id: None, algorithms, material })
     }
-}
-
-/// Removes a UTF-8 byte order mark, which Windows tools write and JSON parsers reject.
-pub fn without_bom(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 /// Maximum number of skipped keys that are reported for one JWKS.

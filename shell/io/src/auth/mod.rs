@@ -18,7 +18,7 @@ pub mod token;
 pub mod verifier;
 
 pub(crate) use fetch::{FetchCallback, fetcher};
-pub use keys::{Claims, KeySet, without_bom};
+pub use keys::{Claims, KeySet};
 pub use policy::{Refusal, has_audience, numeric_date, token_expiry};
 pub use revocations::{issue_time, token_id};
 pub(crate) use rules::check_key_url as check_url;

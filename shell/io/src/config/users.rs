@@ -3,7 +3,7 @@
 use super::endpoints::CLOSED;
 use crate::log;
 use crate::parse::list::FileErrors;
-use crate::parse::text::decode;
+use crate::parse::text::decode_lossy;
 use crate::sys::file_watch::{FileWatch, read_complete};
 use crate::sys::reload::{is_pipe_or_device, read};
 use pico_core::endpoints::Users;
@@ -149,10 +149,8 @@ impl Contents {
             }
         };
         // An encoding error invalidates only its own line.
-        let (text, is_lossy) = match decode(&bytes) {
-            Ok(text) => (text, false),
-            Err(_) => (String::from_utf8_lossy(&bytes).replace('\u{feff}', ""), true),
-        };
+        let (text, encoding_error) = decode_lossy(&bytes);
+        let is_lossy = encoding_error.is_some();
         let text = text.replace("\r\n", "\n");
         let mut users = Users::default();
         let mut errors = FileErrors::default();

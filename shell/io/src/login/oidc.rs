@@ -4,9 +4,10 @@ use super::Provider;
 use super::claims::{self, ExpectedClaims};
 use super::metadata::Metadata;
 use super::requests::{Error, Requests, access_token, parse_secure_url};
-use crate::auth::{Claims, KeySet, without_bom};
+use crate::auth::{Claims, KeySet};
 use crate::http_client::Url;
 use crate::log;
+use crate::parse::text::decode_json;
 use crate::sys::clock::Clock;
 use crate::sys::thread::lock;
 use jsonwebtoken::{Algorithm, decode_header};
@@ -133,12 +134,13 @@ impl Oidc {
         tokens: &Value,
     ) -> Result<Claims, Error> {
         let body = requests.get(url, Some(access_token(tokens)?))?;
-        serde_json::from_slice(without_bom(&body)).or_else(|_| {
-            let invalid = |why: &str| {
-                Error::Invalid(format!("{url}: the response is not a JSON object, and {why}"))
-            };
-            self.verify_signature(requests, String::from_utf8_lossy(&body).trim(), invalid)
-        })
+        if let Some(claims) = decode_json(&body) {
+            return Ok(claims);
+        }
+        let invalid = |why: &str| {
+            Error::Invalid(format!("{url}: the response is not a JSON object, and {why}"))
+        };
+        self.verify_signature(requests, String::from_utf8_lossy(&body).trim(), invalid)
     }
 
     fn verify_signature(

@@ -1,7 +1,8 @@
 //! Requests to the provider, and their errors.
 
-use crate::auth::{check_url, without_bom};
+use crate::auth::check_url;
 use crate::http_client::{Client, Request, Url};
+use crate::parse::text::decode_json;
 use crate::sys::clock::Clock;
 use http::Method;
 use pico_core::Instant;
@@ -125,8 +126,8 @@ pub(super) fn access_token(tokens: &Value) -> Result<&str, Error> {
 }
 
 pub(super) fn parse_json(url: &Url, body: &[u8]) -> Result<Value, Error> {
-    serde_json::from_slice(without_bom(body))
-        .map_err(|_| Error::Invalid(format!("{url}: the response is not valid JSON")))
+    decode_json(body)
+        .ok_or_else(|| Error::Invalid(format!("{url}: the response is not valid JSON")))
 }
 
 pub(super) fn unexpected_status(url: &Url, status: u16) -> Error {

@@ -4,6 +4,8 @@ use crate::sys::draft;
 use crate::sys::file_watch::{read_complete, read_when_complete};
 use crate::sys::reload::{FILE_MAX, is_pipe_or_device, read_all};
 use crate::sys::thread::lock;
+use encoding_rs::UTF_8;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -58,24 +60,29 @@ pub(crate) fn trim_value(value: &str) -> &str {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark as written by PowerShell.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks();
-        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-        text.ok_or_else(|| {
-            "the file starts with a UTF-16 byte order mark but is not valid UTF-16; save it as \
-             UTF-8"
-                .to_owned()
-        })
+    match decode_lossy(bytes) {
+        (text, None) => Ok(text),
+        (_, Some(why)) => Err(why.into()),
+    }
+}
+
+/// Like [`decode`], but replaces invalid bytes with U+FFFD, and returns the error beside the text.
+pub(crate) fn decode_lossy(bytes: &[u8]) -> (String, Option<&'static str>) {
+    // A byte order mark overrides the encoding.
+    let (text, encoding, has_errors) = UTF_8.decode(bytes);
+    let why = if encoding == UTF_8 {
+        "the file is not valid UTF-8; save it as UTF-8"
+    } else {
+        "the file starts with a UTF-16 byte order mark but is not valid UTF-16; save it as UTF-8"
     };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes.into())
-            .map_err(|_| "the file is not valid UTF-8; save it as UTF-8".into()),
-    }?;
     // Strip byte order marks from every line, because the text may be several concatenated files.
-    Ok(text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect())
+    let lines = text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK));
+    (lines.collect(), has_errors.then_some(why))
+}
+
+/// Decodes and parses JSON. Windows tools write a byte order mark, which `serde_json` rejects.
+pub(crate) fn decode_json<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    serde_json::from_str(&decode(bytes).ok()?).ok()
 }
 
 /// Names `c` if it looks like a space or like nothing, but is not ordinary whitespace.
