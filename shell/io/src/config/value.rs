@@ -8,13 +8,27 @@ use pico_core::internal::rules::parse_network_list;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
+/// The error of a value that has the wrong format: the words that follow "expected".
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Expected(String);
+
+impl From<Expected> for String {
+    fn from(Expected(what): Expected) -> Self {
+        format!("expected {what}")
+    }
+}
+
 /// Parses a duration such as `10s`, `1m30s`, `100ms`, `1.5h` or `1d`. Spaces between numbers and
 /// units are allowed.
 pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("expected a duration like 10s, 1m30s or 100ms, not {text:?}");
+    Ok(duration(text)?)
+}
+
+fn duration(text: &str) -> Result<Duration, Expected> {
+    let wrong = || Expected(format!("a duration like 10s, 1m30s or 100ms, not {text:?}"));
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         let none = text.bytes().all(|byte| byte == b'0');
-        let unit = || format!("expected a duration with a unit, such as {text}s or {text}ms");
+        let unit = || Expected(format!("a duration with a unit, such as {text}s or {text}ms"));
         return if none { Ok(Duration::ZERO) } else { Err(unit()) };
     }
     let mut total = Duration::ZERO;
@@ -60,8 +74,12 @@ fn multiply_decimal(number: &str, unit: u64) -> Option<u64> {
 
 /// Parses a duration greater than zero.
 pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
-    match parse_duration(text)? {
-        Duration::ZERO => Err("expected a duration greater than zero".into()),
+    Ok(positive_duration(text)?)
+}
+
+fn positive_duration(text: &str) -> Result<Duration, Expected> {
+    match duration(text)? {
+        Duration::ZERO => Err(Expected("a duration greater than zero".into())),
         span => Ok(span),
     }
 }
@@ -77,19 +95,18 @@ pub fn parse_long_duration(text: &str) -> Result<Duration, String> {
 
 /// Parses a timeout: a duration greater than zero, or `off`.
 pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
-    if text.eq_ignore_ascii_case("off") {
-        Ok(FOREVER)
-    } else {
-        parse_positive_duration(text).map_err(add_off_to_error)
-    }
+    Ok(or_off(text, positive_duration)?.unwrap_or(FOREVER))
 }
 
-/// Adds `off` to the values that an "expected ..." error message lists.
-pub(super) fn add_off_to_error(expected: String) -> String {
-    match expected.strip_prefix("expected ") {
-        Some(rest) => format!("expected off, or {rest}"),
-        None => expected,
+/// Parses `off` as `None`, and any other text with `parse`.
+pub(super) fn or_off<T>(
+    text: &str,
+    parse: impl FnOnce(&str) -> Result<T, Expected>,
+) -> Result<Option<T>, String> {
+    if text.eq_ignore_ascii_case("off") {
+        return Ok(None);
     }
+    parse(text).map(Some).map_err(|Expected(what)| format!("expected off, or {what}"))
 }
 
 /// Parses a size in bytes, such as `65536`, `64KiB`, `1MiB` or `64kB`. `64k` and `64Ki` are binary
@@ -128,8 +145,12 @@ pub(crate) fn parse_memory_limit(text: &str) -> Result<MemoryBudget, String> {
 
 /// Parses a number from 1 to `max`.
 pub fn parse_count(text: &str, max: usize) -> Result<usize, String> {
+    Ok(count(text, max)?)
+}
+
+pub(super) fn count(text: &str, max: usize) -> Result<usize, Expected> {
     let number = text.parse().ok().filter(|number| (1..=max).contains(number));
-    number.ok_or_else(|| format!("expected a number from 1 to {max}, not {text:?}"))
+    number.ok_or_else(|| Expected(format!("a number from 1 to {max}, not {text:?}")))
 }
 
 /// Parses a number of worker threads.
@@ -139,12 +160,12 @@ pub(super) fn parse_worker_count(text: &str) -> Result<u16, String> {
 
 /// Parses a percentage into thousandths, so `20%` yields 200 and `0.5%` yields 5. The result must
 /// be at least `least` and at most 10,000 (1000%).
-pub(super) fn parse_percent_as_permille(text: &str, least: u32) -> Result<u32, String> {
+pub(super) fn parse_percent_as_permille(text: &str, least: u32) -> Result<u32, Expected> {
     let wrong = || {
         let tenths =
             if least.is_multiple_of(10) { String::new() } else { format!(".{}", least % 10) };
         let also = if least <= 5 { " or 0.5%" } else { "" };
-        format!("expected {}{tenths}% to 1000%, such as 20%{also}, not {text:?}", least / 10)
+        Expected(format!("{}{tenths}% to 1000%, such as 20%{also}, not {text:?}", least / 10))
     };
     let number = text.strip_suffix('%').ok_or_else(wrong)?.trim_end();
     let (whole, tenths) = number.split_once('.').unwrap_or((number, "0"));
@@ -347,9 +368,12 @@ mod tests {
             assert!(parse_percent_as_permille(wrong, 1).is_err(), "{wrong:?}");
         }
         let message = "expected 10% to 1000%, such as 20%, not \"9.9%\"";
-        assert_eq!(parse_percent_as_permille("9.9%", 100), Err(message.into()));
+        assert_eq!(
+            parse_percent_as_permille("9.9%", 100).map_err(String::from),
+            Err(message.into())
+        );
         let message = "expected 0.1% to 1000%, such as 20% or 0.5%, not \"0%\"";
-        assert_eq!(parse_percent_as_permille("0%", 1), Err(message.into()));
+        assert_eq!(parse_percent_as_permille("0%", 1).map_err(String::from), Err(message.into()));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys, key, list};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
-    FOREVER, add_off_to_error, append_parsed, flag, parse_count, parse_duration, parse_host_name,
+    FOREVER, append_parsed, count, flag, or_off, parse_count, parse_duration, parse_host_name,
     parse_host_names, parse_listen_address, parse_name, parse_networks, parse_optional,
     parse_percent_as_permille, parse_positive_duration, parse_reachable_address, parse_seed_nodes,
     parse_size, parse_timeout, parse_worker_count,
@@ -340,11 +340,8 @@ const REBALANCE: &[Key<Server>] = &[
                cluster average by more than this percentage",
         )
         .set(|s, text| {
-            s.node.rebalance.threshold_permille = match text.to_ascii_lowercase().as_str() {
-                "off" => None,
-                _ => Some(parse_percent_as_permille(text, 100).map_err(add_off_to_error)?),
-            };
-            Ok(())
+            let threshold = or_off(text, |text| parse_percent_as_permille(text, 100));
+            threshold.map(|found| s.node.rebalance.threshold_permille = found)
         }),
     key("upstream.rebalance.rate", "PERCENT", "0.5%")
         .help(
@@ -352,7 +349,8 @@ const REBALANCE: &[Key<Server>] = &[
                one tunnel per second",
         )
         .set(|s, text| {
-            parse_percent_as_permille(text, 1).map(|found| s.node.rebalance.rate_permille = found)
+            s.node.rebalance.rate_permille = parse_percent_as_permille(text, 1)?;
+            Ok(())
         }),
     key("upstream.rebalance.min", "NUMBER", "50")
         .help("Do not rebalance while this node has this many tunnels or fewer")
@@ -388,9 +386,7 @@ const ADMIN: &[Key<Server>] = &[
     key("admin.endpoint-metrics", "NUMBER", "off")
         .help("Export Prometheus metrics by endpoint, for up to this many endpoints")
         .set(|s, text| {
-            let is_off = text.eq_ignore_ascii_case("off");
-            s.node.endpoint_metrics =
-                if is_off { 0 } else { parse_count(text, 10_000).map_err(add_off_to_error)? };
+            s.node.endpoint_metrics = or_off(text, |text| count(text, 10_000))?.unwrap_or(0);
             Ok(())
         }),
     key("admin.remote-status", "true|false", "true")

@@ -3,7 +3,7 @@
 
 use super::Server;
 use crate::config::key::{Key, key};
-use crate::config::value::{add_off_to_error, parse_count};
+use crate::config::value::{count, or_off};
 use pico_core::quotas::Quota;
 
 /// Defines the configuration key for a `Quota` variant, with its help text.
@@ -33,11 +33,9 @@ pub(super) const UPSTREAM: &[Key<Server>] = &[
 
 fn set(server: &mut Server, quota: Quota, text: &str) -> Result<(), String> {
     let most = &mut server.node.quotas.most;
-    if text.eq_ignore_ascii_case("off") {
-        most.remove(&quota);
-        return Ok(());
-    }
-    let number = parse_count(text, 1_000_000_000).map_err(add_off_to_error)?;
-    most.insert(quota, u32::try_from(number).unwrap_or(u32::MAX));
+    match or_off(text, |text| count(text, 1_000_000_000))? {
+        Some(number) => most.insert(quota, u32::try_from(number).unwrap_or(u32::MAX)),
+        None => most.remove(&quota),
+    };
     Ok(())
 }

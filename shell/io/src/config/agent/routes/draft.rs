@@ -47,8 +47,9 @@ impl UnvalidatedRoute {
                 }
                 Some(("path" | "addr", _)) => return Err("expected one PATH=SERVICE".into()),
                 Some((key, value)) => {
-                    self.set(key.trim(), &clean(value))
-                        .map_err(|why| add_key_to_error(key.trim(), why))?;
+                    let key = key.trim();
+                    check_key(key)?;
+                    self.set(key, &clean(value)).map_err(|why| format!("{key}: {why}"))?;
                 }
                 None if needs_value(option) => {
                     return Err(format!("expected {option}=VALUE"));
@@ -71,7 +72,8 @@ impl UnvalidatedRoute {
     }
 
     fn set_listener_key(&mut self, name: &str, text: &str) -> Result<(), String> {
-        let row = find_key(name).ok_or_else(|| key_error(name))?;
+        check_key(name)?;
+        let row = find_key(name).ok_or("applies to a whole listener, not to one of its routes")?;
         let result = row.key.set(&mut self.settings, text);
         if name == "protocol" && (result.is_err() || self.settings.protocol.layer4_name().is_some())
         {
@@ -99,18 +101,15 @@ fn find_key(name: &str) -> Option<&'static ListenerKey> {
     ListenerKey::find(name).filter(|key| key.has_scope(Scope::Route))
 }
 
-/// Returns the error for a key that a route cannot have.
-fn key_error(name: &str) -> String {
-    if name.starts_with("access.") || name.starts_with("health-check") {
-        return "applies to a whole listener, not to one of its routes".into();
-    }
+/// Rejects a key that belongs neither to a route nor to its whole listener.
+fn check_key(name: &str) -> Result<(), String> {
     let keys = ListenerKey::all().filter(|key| key.has_scope(Scope::Route)).map(ListenerKey::name);
-    unknown_key_error(name, ["path", "addr", "strip-prefix"].into_iter().chain(keys))
-}
-
-/// Adds an option's key to an error that does not name it.
-fn add_key_to_error(key: &str, why: String) -> String {
-    if why.contains(key) { why } else { format!("{key}: {why}") }
+    let keys = ["path", "addr", "strip-prefix"].into_iter().chain(keys);
+    let is_of_listener = name.starts_with("access.") || name.starts_with("health-check");
+    if is_of_listener || name == "strip" || keys.clone().any(|key| key == name) {
+        return Ok(());
+    }
+    Err(unknown_key_error(name, keys))
 }
 
 /// Parses a path prefix. `api`, `/api`, `/api/` and `/api/*` are the same.
