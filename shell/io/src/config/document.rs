@@ -1,6 +1,6 @@
 //! Reads a configuration file as dotted keys with their values and positions.
 
-use super::key::{Key, Keys};
+use super::key::{Keys, Shape};
 use super::variables::{self, Environment};
 use crate::parse::yaml::{self, Field, Node, Position, Value};
 use crate::parse::{file_name, text};
@@ -86,7 +86,8 @@ impl<S> Keys<S> {
             .map(|(line, column, why)| format!("{shown}:{line}:{column}: {why}"))
             .collect();
         let env = |name: &str| Some(text::trim_value(&std::env::var(name).ok()?).to_owned());
-        let takes_mappings = |name: &str| self.find(name).is_some_and(Key::takes_mappings);
+        let takes_mappings =
+            |name: &str| self.find(name).is_some_and(|key| key.shape == Shape::Mappings);
         match Document::parse(&source, &env, &takes_mappings) {
             Ok(document) => Ok(Document { invisible_char_warnings: messages, ..document }),
             Err((at, why)) => {

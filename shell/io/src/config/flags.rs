@@ -3,7 +3,7 @@
 use super::document::is_headers_key;
 use super::empty::{CONFIG_SETTING, EmptySetting};
 use super::ignored::prefixed_variables;
-use super::key::{Key, Keys, env_var_name};
+use super::key::{Key, Keys, Shape, env_var_name};
 use super::layers::{Assignment, Sources};
 use super::{ConfigErrors, ProfileSelection, Refusal, Warning};
 use crate::parse::file_name::expand_home_str;
@@ -40,7 +40,7 @@ impl<S> Key<S> {
 
     /// Returns the command-line flag for this key.
     fn flag(&self) -> Arg {
-        let hint = match self.placeholder() {
+        let hint = match self.placeholder {
             "FILE" => clap::ValueHint::FilePath,
             "DIR" => clap::ValueHint::DirPath,
             "URL" => clap::ValueHint::Url,
@@ -55,7 +55,7 @@ impl<S> Key<S> {
             // The long help names the variable, and must never show its value.
             .hide_env(true)
             .hide_env_values(true)
-            .value_name(self.placeholder())
+            .value_name(self.placeholder)
             .value_hint(hint)
             .action(self.action())
             .hide(self.is_hidden)
@@ -65,9 +65,9 @@ impl<S> Key<S> {
 
     /// Returns the flags for this key: one, or two for a switch.
     fn flags(&self) -> Vec<Arg> {
-        if self.placeholder() == "true|false" && !self.is_switch() {
+        if self.placeholder == "true|false" && self.shape != Shape::Switch {
             return vec![self.flag().num_args(0..=1).default_missing_value("true")];
-        } else if !self.is_switch() {
+        } else if self.shape != Shape::Switch {
             return vec![self.flag()];
         }
         // Without `=`, a switch would take the next positional argument as its value.
@@ -116,7 +116,7 @@ impl<S> Keys<S> {
     pub fn help_summary(&self) -> String {
         let rows = self.common.iter().filter_map(|(name, summary)| {
             let key = self.find(name)?;
-            Some((format!("--{name} <{}>", key.placeholder()), key.append_default(summary)))
+            Some((format!("--{name} <{}>", key.placeholder), key.append_default(summary)))
         });
         let rows: Vec<_> = rows.collect();
         if rows.is_empty() {
@@ -173,7 +173,7 @@ impl<S> Keys<S> {
     fn overrides(&self, matches: &ArgMatches) -> Sources {
         let mut blank_variables = Vec::new();
         let overrides = self.iter().filter_map(|key| {
-            if key.is_switch() && matches.get_flag(&key.negated_flag_name()) {
+            if key.shape == Shape::Switch && matches.get_flag(&key.negated_flag_name()) {
                 let texts = vec!["false".into()];
                 let from = format!("--{}", key.negated_flag_name());
                 return Some((

@@ -33,7 +33,7 @@ impl<S> Keys<S> {
         if names.is_empty() {
             return;
         }
-        let guard = |key: &Key<S>| key.is_security_setting().then_some(key.name);
+        let guard = |key: &Key<S>| key.is_security_setting.then_some(key.name);
         let mut own: BTreeMap<_, _> =
             self.iter().map(|key| (key.env_var_name(), guard(key))).collect();
         own.insert("PICO_CONFIG".into(), None);

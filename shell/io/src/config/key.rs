@@ -5,11 +5,22 @@ use crate::parse::invite::{MISPLACED_MESSAGE, contains_invite};
 use std::path::Path;
 
 /// The definition of one configuration key for the settings type `S`.
+pub(crate) type Key<S> = Row<Parser<S>>;
+
+/// A row of the key table. `P` is its [`Parser`], or `()` until the row is complete.
 #[derive(Clone)]
-pub(crate) struct Key<S> {
+pub(crate) struct Row<P> {
     /// The dotted name, such as `proxy.bind-addr`.
     pub(super) name: &'static str,
-    syntax: Syntax,
+    /// The placeholder for the value in `--help`, such as `HOST:PORT`.
+    pub(super) placeholder: &'static str,
+    pub(super) shape: Shape,
+    /// Whether the key is a protection that is off or weaker without a value. Its flag must not be
+    /// empty, and a blank key or variable is reported.
+    pub(super) is_security_setting: bool,
+    /// Whether the variable starts with `PICO_AGENT_`. A node has the same key and often the same
+    /// environment, but cannot share the value.
+    has_agent_variable: bool,
     /// The default value as a user would write it, a description in parentheses if the default is
     /// not a literal value, or an empty string if there is no default. `pico config show --json`
     /// prints this text.
@@ -19,91 +30,58 @@ pub(crate) struct Key<S> {
     /// Whether the key exists only for stored configurations. Help and the reference omit it, and
     /// `pico config show` lists it only if it is set.
     pub(super) is_hidden: bool,
-    parser: Parser<S>,
+    parser: P,
 }
 
 /// How the value of a key is written.
-#[derive(Clone, Copy)]
-struct Syntax {
-    /// The placeholder for the value in `--help`, such as `HOST:PORT`.
-    placeholder: &'static str,
-    shape: Shape,
-    is_security_setting: bool,
-    has_agent_variable: bool,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
+pub(super) enum Shape {
     Single,
+    /// `--name` means `--name=true`, and `--no-name` means false.
     Switch,
+    /// The key can be repeated. Each value is appended, and an empty value clears the list.
     List,
-    ListOfMappings,
+    /// A list whose items a file can write as mappings, instead of `key=value,key=value`.
+    Mappings,
 }
 
 #[derive(Clone)]
-enum Parser<S> {
+pub(crate) enum Parser<S> {
     Own(Setter<S>),
     /// A function that several keys share, and that also takes the key's name.
     Shared(SharedSetter<S>),
 }
 
-/// A [`Key`] without its parser.
-pub(super) struct Declaration {
-    name: &'static str,
-    syntax: Syntax,
-    default: &'static str,
-    help: &'static str,
+/// Starts the definition of a [`Key`].
+pub(super) const fn key(name: &'static str, value: &'static str, default: &'static str) -> Row<()> {
+    Row {
+        name,
+        placeholder: value,
+        shape: Shape::Single,
+        is_security_setting: false,
+        has_agent_variable: false,
+        default,
+        help: "",
+        is_hidden: false,
+        parser: (),
+    }
 }
 
-/// Starts the definition of a [`Key`] that takes one value.
-pub(super) const fn key(
-    name: &'static str,
-    placeholder: &'static str,
-    default: &'static str,
-) -> Declaration {
-    let shape = Shape::Single;
-    let syntax =
-        Syntax { placeholder, shape, is_security_setting: false, has_agent_variable: false };
-    Declaration { name, syntax, default, help: "" }
+pub(super) const fn list(name: &'static str, item: &'static str, default: &'static str) -> Row<()> {
+    key(name, item, default).shape(Shape::List)
 }
 
-/// Starts the definition of a [`Key`] that can be repeated. Each value is appended, and an empty
-/// value clears the list.
-pub(super) const fn list(
-    name: &'static str,
-    item: &'static str,
-    default: &'static str,
-) -> Declaration {
-    let mut list = key(name, item, default);
-    list.syntax.shape = Shape::List;
-    list
-}
-
-impl Declaration {
-    /// Lets a file write each item of a list as a mapping, instead of `key=value,key=value`.
-    pub(super) const fn with_mappings(mut self) -> Self {
-        self.syntax.shape = Shape::ListOfMappings;
-        self
+impl Row<()> {
+    pub(super) const fn shape(self, shape: Shape) -> Self {
+        Self { shape, ..self }
     }
 
-    /// Makes `--name` mean `--name=true`, and `--no-name` mean `--name=false`.
-    pub(super) const fn switch(mut self) -> Self {
-        self.syntax.shape = Shape::Switch;
-        self
+    pub(super) const fn security(self) -> Self {
+        Self { is_security_setting: true, ..self }
     }
 
-    /// Marks a security setting, which is off or weaker without a value. Its flag must not be
-    /// empty, and a blank key or variable is reported.
-    pub(super) const fn security(mut self) -> Self {
-        self.syntax.is_security_setting = true;
-        self
-    }
-
-    /// Starts the key's variable with `PICO_AGENT_`. A node has the same key and often the same
-    /// environment, but cannot share the value.
-    pub(super) const fn with_agent_variable(mut self) -> Self {
-        self.syntax.has_agent_variable = true;
-        self
+    pub(super) const fn with_agent_variable(self) -> Self {
+        Self { has_agent_variable: true, ..self }
     }
 
     pub(super) const fn help(self, help: &'static str) -> Self {
@@ -111,17 +89,29 @@ impl Declaration {
     }
 
     pub(super) const fn set<S>(self, set: Setter<S>) -> Key<S> {
-        self.with_parser(Parser::Own(set))
+        self.copy_as(self.name, Parser::Own(set))
     }
 
     pub(super) const fn set_by_name<S>(self, set: SharedSetter<S>) -> Key<S> {
-        self.with_parser(Parser::Shared(set))
+        self.copy_as(self.name, Parser::Shared(set))
     }
+}
 
-    const fn with_parser<S>(self, parser: Parser<S>) -> Key<S> {
+impl<P> Row<P> {
+    /// Returns a key that differs from this row only in its name and parser.
+    pub(super) const fn copy_as<S>(&self, name: &'static str, parser: Parser<S>) -> Key<S> {
         assert!(!self.help.is_empty(), "every key needs a description");
-        let Self { name, syntax, default, help } = self;
-        Key { name, syntax, default, help, is_hidden: false, parser }
+        Row {
+            name,
+            placeholder: self.placeholder,
+            shape: self.shape,
+            is_security_setting: self.is_security_setting,
+            has_agent_variable: self.has_agent_variable,
+            default: self.default,
+            help: self.help,
+            is_hidden: self.is_hidden,
+            parser,
+        }
     }
 }
 
@@ -181,40 +171,19 @@ impl<S> Key<S> {
         }
     }
 
-    /// Starts the definition of a key that differs from this key only in its name and parser.
-    pub(super) const fn declare_as(&self, name: &'static str) -> Declaration {
-        Declaration { name, syntax: self.syntax, default: self.default, help: self.help }
-    }
-
     pub(super) const fn is_list(&self) -> bool {
-        matches!(self.syntax.shape, Shape::List | Shape::ListOfMappings)
-    }
-
-    pub(super) fn takes_mappings(&self) -> bool {
-        self.syntax.shape == Shape::ListOfMappings
-    }
-
-    pub(super) const fn is_security_setting(&self) -> bool {
-        self.syntax.is_security_setting
-    }
-
-    pub(super) fn is_switch(&self) -> bool {
-        self.syntax.shape == Shape::Switch
-    }
-
-    pub(super) const fn placeholder(&self) -> &'static str {
-        self.syntax.placeholder
+        matches!(self.shape, Shape::List | Shape::Mappings)
     }
 
     /// Returns the name of the key's environment variable.
     pub(super) fn env_var_name(&self) -> String {
-        let prefix = if self.syntax.has_agent_variable { "agent." } else { "" };
+        let prefix = if self.has_agent_variable { "agent." } else { "" };
         env_var_name(&format!("{prefix}{}", self.name))
     }
 
     /// Expands `~` in the value of a key that takes paths.
     pub(super) fn expand_home(&self, text: &mut String) {
-        if matches!(self.placeholder(), "FILE" | "DIR") && text.contains('~') {
+        if matches!(self.placeholder, "FILE" | "DIR") && text.contains('~') {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![&**text] };
             let paths = paths.into_iter().map(|path| file_name::expand_home_str(path.trim_start()));
             *text = paths.collect::<Vec<_>>().join(",");
@@ -224,15 +193,15 @@ impl<S> Key<S> {
     /// Rejects a value that must not reach `set`: a misplaced secret, which later messages
     /// would repeat, or a security setting that consists of whitespace.
     pub(super) fn precheck_value(&self, text: &str, files: InputFiles) -> Result<(), String> {
-        if self.is_security_setting() && !text.is_empty() && text.trim().is_empty() {
+        if self.is_security_setting && !text.is_empty() && text.trim().is_empty() {
             return Err("expected a value, not only whitespace".into());
         }
-        if self.placeholder() != "TOKEN" && contains_invite(text) {
+        if self.placeholder != "TOKEN" && contains_invite(text) {
             return Err(MISPLACED_MESSAGE.into());
         }
-        if matches!(self.placeholder(), "FILE" | "DIR") {
+        if matches!(self.placeholder, "FILE" | "DIR") {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![text] };
-            let is_created = self.placeholder() == "DIR" || OUTPUT_FILE_KEYS.contains(&self.name);
+            let is_created = self.placeholder == "DIR" || OUTPUT_FILE_KEYS.contains(&self.name);
             let must_exist = files == InputFiles::Opened && !is_created;
             let check = if must_exist { file_name::check } else { file_name::check_new };
             for path in paths {
@@ -281,7 +250,7 @@ impl<S> Keys<S> {
 
     /// Returns whether a key restricts access.
     pub fn is_security_setting(&self, name: &str) -> bool {
-        self.find(name).is_some_and(Key::is_security_setting)
+        self.find(name).is_some_and(|key| key.is_security_setting)
     }
 }
 
@@ -305,7 +274,7 @@ mod tests {
     /// Returns sample values for a key, at least one of which differs from any
     /// default.
     fn sample_values<S>(key: &Key<S>) -> Vec<&'static str> {
-        match key.placeholder() {
+        match key.placeholder {
             "HOST:PORT" if key.is_list() => vec!["node-9:9"],
             "HOST:PORT" => vec!["127.0.0.1:9"],
             "bind-addr=HOST:PORT,endpoint=NAME" => vec!["bind-addr=:9,endpoint=db"],
@@ -360,9 +329,8 @@ mod tests {
     }
 
     fn check_keywords<S: Default + Debug>(keys: &Keys<S>) {
-        for key in keys
-            .iter()
-            .filter(|key| key.placeholder().contains('|') || key.placeholder() == "LEVEL")
+        for key in
+            keys.iter().filter(|key| key.placeholder.contains('|') || key.placeholder == "LEVEL")
         {
             for word in sample_values(key).into_iter().filter(|word| *word != "HOST") {
                 let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
@@ -377,7 +345,7 @@ mod tests {
 
     #[test]
     fn every_file_that_a_key_of_the_agent_names_is_hidden_from_folders() {
-        for key in AGENT_KEYS.iter().filter(|key| key.placeholder() == "FILE") {
+        for key in AGENT_KEYS.iter().filter(|key| key.placeholder == "FILE") {
             let file = std::env::temp_dir().canonicalize().unwrap().join(key.name);
             key.set(&mut super::super::Agent::default(), file.to_str().unwrap()).unwrap();
             assert!(crate::folder::hidden::HiddenFiles::current().has_path(&file), "{}", key.name);

@@ -240,7 +240,7 @@ impl<S> Keys<S> {
             for text in &mut given.values {
                 key.expand_home(text);
                 // An empty variable is not an override, so this is a flag such as `--key "$UNSET"`.
-                let applied = if key.is_security_setting() && text.is_empty() {
+                let applied = if key.is_security_setting && text.is_empty() {
                     Err("the value is empty; set it, or remove the flag to run without this \
                          security setting"
                         .into())
@@ -296,7 +296,7 @@ impl<S> Keys<S> {
             layers;
         blank_security_settings
             .retain(|(name, _)| !assignments.keys().any(|key| has_segment_prefix(key, name, '.')));
-        for key in self.iter().filter(|key| key.is_security_setting()) {
+        for key in self.iter().filter(|key| key.is_security_setting) {
             let from = match assignments.get(key.name) {
                 // An empty item also clears the items before it.
                 Some(assignments) if assignments.values.last().is_some_and(String::is_empty) => {
@@ -323,8 +323,7 @@ impl<S> Keys<S> {
     /// Returns whether `name` is a security setting, or a section such as `proxy.auth` that has one.
     fn has_security_setting(&self, name: &str) -> bool {
         let is_section = |key: &str| name.contains('.') && has_segment_prefix(key, name, '.');
-        self.iter()
-            .any(|key| key.is_security_setting() && (key.name == name || is_section(key.name)))
+        self.iter().any(|key| key.is_security_setting && (key.name == name || is_section(key.name)))
     }
 
     fn load_file(

@@ -33,7 +33,7 @@ fn write_section<S: Default>(page: &mut String, title: &str, keys: &Keys<S>) {
 
 fn write_table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
     for key in rows {
-        let value = key.placeholder().replace('|', "\\|");
+        let value = key.placeholder.replace('|', "\\|");
         let default = match key.default {
             "" => String::new(),
             words if words.starts_with('(') => words.trim_matches(['(', ')']).to_owned(),
@@ -42,7 +42,7 @@ fn write_table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<
         let marks = [
             (key.is_list(), "list"),
             (keys.is_secret(key.name), "secret"),
-            (key.is_security_setting(), "security"),
+            (key.is_security_setting, "security"),
         ];
         let marks: Vec<_> = marks.iter().filter(|(is, _)| *is).map(|(_, mark)| *mark).collect();
         let marks =
@@ -62,7 +62,7 @@ fn write_table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<
 /// message that the key's parser returns for zero.
 fn valid_range<S: Default>(key: &Key<S>) -> Option<String> {
     let error_for = |zero| key.set(&mut S::default(), zero).err();
-    let message = match key.placeholder().trim_end_matches("|off") {
+    let message = match key.placeholder.trim_end_matches("|off") {
         "DURATION" => {
             let or_off = if error_for("off").is_none() { " or `off`" } else { "" };
             return error_for("0s").map(|_| format!("above 0{or_off}"));
@@ -138,7 +138,7 @@ fn list(keys: impl Iterator<Item = &'static ListenerKey>, prefix: &str) -> Strin
 fn listener_rows(keys: impl Iterator<Item = &'static ListenerKey>) -> String {
     let mut rows = String::new();
     for ListenerKey { key, .. } in keys {
-        let value = key.placeholder().replace('|', "\\|");
+        let value = key.placeholder.replace('|', "\\|");
         let _ = writeln!(rows, "| `{}` | `{value}` | `{}` | {} |", key.name, key.default, key.help);
     }
     rows

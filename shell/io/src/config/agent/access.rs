@@ -178,7 +178,7 @@ impl ServiceAccess {
     /// Returns the first key that is set and that only HTTP requests can be checked against.
     pub(super) fn first_http_only_key(&self) -> Option<&'static str> {
         ListenerKey::agent_wide(Section::Access)
-            .filter(|row| row.is_http_only() && row.key.is_security_setting())
+            .filter(|row| row.is_http_only() && row.key.is_security_setting)
             .filter_map(|row| row.name().strip_prefix("access."))
             .find(|name| self.is_set(name))
     }

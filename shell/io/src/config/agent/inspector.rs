@@ -1,7 +1,7 @@
 //! Settings for the request inspector.
 
 use super::Agent;
-use crate::config::key::{Key, key};
+use crate::config::key::{Key, Shape, key};
 use crate::config::value::{flag, parse_size};
 use pico_core::id::WorkerId;
 use pico_core::internal::capture::CaptureOptions;
@@ -66,7 +66,7 @@ impl Default for InspectorSettings {
 
 pub(super) const KEYS: &[Key<Agent>] = &[
     key("inspect", "true|false", "(true for pico http on a terminal, otherwise false)")
-        .switch()
+        .shape(Shape::Switch)
         .help("Show requests and responses on a web page that only you can open")
         .set(|a, text| flag(text).map(|found| a.inspector.enabled = Some(found))),
     key("inspector.port", "PORT", "(4040, or the next free port)")

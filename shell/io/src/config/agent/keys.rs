@@ -3,7 +3,7 @@
 use super::listener_keys::{CERTIFICATE_KEYS, ListenerKey, Scope, Section};
 use super::{AdminAddress, Agent, inspector};
 use crate::config::document::ROUTES_KEY;
-use crate::config::key::{Key, Keys, key};
+use crate::config::key::{Key, Keys, Parser, key};
 use crate::config::tls::{self, client_tls, set_file};
 use crate::config::value::{
     flag, parse_count, parse_duration, parse_listen_address, parse_optional,
@@ -68,7 +68,7 @@ fn groups() -> Vec<(&'static str, &'static [Key<Agent>])> {
 fn service_keys(section: Section) -> &'static [Key<Agent>] {
     let keys = ListenerKey::agent_wide(section).map(|ListenerKey { key: own, .. }| {
         let name = format!("service.{}", own.name).leak();
-        own.declare_as(name).set_by_name(set_default)
+        own.copy_as(name, Parser::Shared(set_default))
     });
     keys.collect::<Vec<_>>().leak()
 }

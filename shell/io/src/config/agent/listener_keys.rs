@@ -8,7 +8,7 @@ use super::health_check::{THRESHOLD_MAX, parse_interval, parse_probe};
 use super::listener::ListenerSettings;
 use super::public_ports::{self, PortRequest};
 use super::{HttpVersion, headers, parse_host_header};
-use crate::config::key::{Declaration, Key, Setter, key, list};
+use crate::config::key::{Key, Row, Setter, key, list};
 use crate::config::tls::{self, client_tls};
 use crate::config::value::{flag, parse_count, parse_duration, parse_positive_duration};
 use crate::parse::suggest::parse_keyword;
@@ -266,7 +266,7 @@ impl ListenerKey {
     }
 }
 
-impl Declaration {
+impl Row<()> {
     /// Like `set`, which cannot infer its type if another call follows.
     const fn store(self, set: Setter<ListenerSettings>) -> Key<ListenerSettings> {
         self.set(set)

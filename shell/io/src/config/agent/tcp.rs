@@ -118,7 +118,7 @@ impl Agent {
 pub(super) fn given_http_keys(layers: &Layers) -> Vec<String> {
     let http_only = |section| {
         ListenerKey::agent_wide(section)
-            .filter(|row| row.is_http_only() && !row.key.is_security_setting())
+            .filter(|row| row.is_http_only() && !row.key.is_security_setting)
             .map(|row| format!("service.{}", row.name()))
     };
     let sections = [Section::Connection, Section::Forwarding, Section::Headers, Section::Health];

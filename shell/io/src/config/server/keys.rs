@@ -4,7 +4,7 @@ use super::{
     FIELDS_MAX, HEAD_MAX, SECURITY_LEVEL_KEY, Server, acme, fixed_ports, public_ports, quotas,
 };
 use crate::config::auth::port_auth;
-use crate::config::key::{Key, Keys, key, list};
+use crate::config::key::{Key, Keys, Shape, key, list};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
     FOREVER, append_parsed, count, flag, or_off, parse_count, parse_duration, parse_host_name,
@@ -108,15 +108,15 @@ const PROXY: &[Key<Server>] = &[
                node's own ports are skipped. The default IP address is that of proxy.bind-addr",
         )
         .set(|s, text| public_ports::append(&mut s.node.public_ports, text)),
-    list("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME", "")
-        .with_mappings()
+    key("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME", "")
+        .shape(Shape::Mappings)
         .help(
             "Public port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
                require a PROXY protocol header. In a file, each port is a mapping with these keys",
         )
         .set(|s, text| fixed_ports::append_ports(&mut s.fixed_ports, text)),
-    list("proxy.udp", "bind-addr=HOST:PORT,endpoint=NAME", "")
-        .with_mappings()
+    key("proxy.udp", "bind-addr=HOST:PORT,endpoint=NAME", "")
+        .shape(Shape::Mappings)
         .help("Public port whose datagrams all go to one UDP endpoint")
         .set(|s, text| fixed_ports::append_ports(&mut s.udp_ports, text)),
     key("proxy.udp-reply-rate", "RATE", "100Mbit")

@@ -63,7 +63,7 @@ impl Source {
         // An empty value clears the values before it.
         let given = texts.rsplit(String::is_empty).next().unwrap_or_default().join(",");
         let text = if given.is_empty() { key.default } else { given.as_str() };
-        Self::from_value(&match key.placeholder() {
+        Self::from_value(&match key.placeholder {
             _ if text.is_empty() => return Self::Unset,
             _ if key.is_list() => {
                 let words = split_list(text).flat_map(str::split_whitespace);

@@ -94,7 +94,7 @@ pub(super) fn is_list_key(name: &str) -> bool {
 /// Returns whether a route has the key `name`, and the key is not a switch.
 fn needs_value(name: &str) -> bool {
     matches!(name, "path" | "addr")
-        || find_key(name).is_some_and(|row| row.key.placeholder() != "true|false")
+        || find_key(name).is_some_and(|row| row.key.placeholder != "true|false")
 }
 
 fn find_key(name: &str) -> Option<&'static ListenerKey> {
