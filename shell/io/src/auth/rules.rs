@@ -48,18 +48,10 @@ pub(super) enum EndpointsRequirement {
     Optional,
 }
 
-/// A rule as it is written, before validation. A number is the line of the value beside it.
-struct RawRule {
-    name: Option<String>,
-    issuer: String,
-    audience: Items,
-    keys: Option<(u64, Value)>,
-    keys_ca: Option<String>,
-    keys_token_file: Option<String>,
-    algorithms: Option<Items>,
-    claims: Option<(u64, BTreeMap<String, String>)>,
-    endpoints: Option<Items>,
-    scope: Option<(u64, String)>,
+/// The keys of a rule that starts at `line`, before validation.
+struct RawRule<'a> {
+    line: u64,
+    fields: &'a [Field],
 }
 
 const KEYS: [&str; 10] = [
@@ -91,38 +83,10 @@ pub(super) fn parse(
     let mut keys = RuleKeys::new(sources, is_reload);
     let mut rules = Vec::new();
     let mut flaws = FileErrors::default();
-    for (line, value) in parse_rules(text, SYNTAX_HELP, &mut flaws, RawRule::read) {
-        let given = value.endpoints.as_ref().map(|given| (given.line, given.is_empty()));
-        if endpoints == EndpointsRequirement::Required && given.is_none_or(|(_, is_empty)| is_empty)
-        {
-            flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
-        }
-        let scope = value.scope.as_ref().map(|(at, scope)| (*at, scope.as_str()));
-        let role = match (endpoints == EndpointsRequirement::Required, scope) {
-            (true, None) => Ok(Role::User),
-            (true, Some((at, _))) => Err((at, "applies only to the admin port; remove the key")),
-            (false, None | Some((_, "full"))) => Ok(Role::Operator),
-            (false, Some((_, "read"))) => Ok(Role::Reader),
-            (false, Some((at, _))) => Err((at, "expected read or full")),
-        };
-        let role = role.inspect_err(|(at, why)| flaws.add(*at, format!("scope: {why}")));
-        let rule = value.validate(line, role.unwrap_or(Role::User), folder, &mut keys, &mut flaws);
-        if let Some((at, _)) = given.filter(|_| endpoints == EndpointsRequirement::Unsupported)
-            && rule
-                .as_ref()
-                .is_some_and(|rule| !rule.endpoints.iter().any(Template::matches_all_endpoints))
-        {
-            let why = "endpoints: an admin token cannot be limited to endpoints, and would have full \
-                access; remove endpoints, and use match to choose the operators";
-            flaws.add(at, why.into());
-        }
-        rules.extend(rule.inspect(|rule| {
-            warn_of_overlaps(rule, given.map_or(line, |(at, _)| at), &mut flaws);
-            if admits_any_github_account(rule) {
-                flaws.add(line, ANY_GITHUB_ACCOUNT_MESSAGE.into());
-            }
-        }));
-    }
+    parse_rules(text, SYNTAX_HELP, &mut flaws, |line, fields, flaws| {
+        rules.extend(RawRule { line, fields }.validate(endpoints, folder, &mut keys, flaws)?);
+        Ok(())
+    });
     let warnings = flaws.warnings(file);
     flaws.into_result(file)?;
     *sources = keys.into_sources();
@@ -191,117 +155,120 @@ fn looks_like_unsupported_pattern(value: &str) -> bool {
 /// what an empty list (`[]`) means.
 const SYNTAX_HELP: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
 
-impl RawRule {
-    fn read(line: u64, fields: &[Field], flaws: &mut FileErrors) -> Result<Self, TypeError> {
-        for field in fields.iter().filter(|field| !KEYS.contains(&field.name.as_str())) {
-            flaws.add(field.position.line, unknown_key_error(&field.name, KEYS.into_iter()));
-        }
-        let find = |name: &str| Some(&fields.iter().find(|field| field.name == name)?.node);
-        let required =
-            |name: &str| find(name).ok_or_else(|| TypeError(line, format!("{name} is missing")));
-        let optional = |name: &str| find(name).filter(|node| !node.is_null());
-        let text = |name: &str| optional(name).map(expect_text).transpose();
-        let items = |node: &Node| Items::one_or_list(node.position.line, node);
-        let mut rule = Self {
-            name: text("name")?,
-            issuer: expect_text(required("issuer")?)?,
-            audience: items(required("audience")?)?,
-            keys: optional("keys").map(|node| (node.position.line, node.to_json())),
-            keys_ca: text("keys-ca")?,
-            keys_token_file: text("keys-token-file")?,
-            endpoints: optional("endpoints").map(items).transpose()?,
-            algorithms: None,
-            claims: None,
-            scope: None,
-        };
-        // These keys restrict the rule, so a key without a value must not count as absent.
-        if let Some(node) = find("algorithms") {
-            let none = Items::none(node.position.line);
-            rule.algorithms = Some(if node.is_null() { none } else { items(node)? });
-        }
-        if let Some(node) = find("match") {
-            let mut claims = BTreeMap::new();
-            for claim in expect_mapping(node)? {
-                claims.insert(claim.name.clone(), expect_text(&claim.node)?);
-            }
-            rule.claims = Some((node.position.line, claims));
-        }
-        if let Some(node) = find("scope") {
-            rule.scope = Some((node.position.line, text("scope")?.unwrap_or_default()));
-        }
-        Ok(rule)
-    }
-
-    /// Validates the rule that starts at `line`. The result is usable only if no errors were added
-    /// to `flaws`.
+impl RawRule<'_> {
+    /// Validates the rule. The result is usable only if no errors were added to `flaws`.
     fn validate(
-        self,
-        line: u64,
-        role: Role,
+        &self,
+        requirement: EndpointsRequirement,
         folder: &Path,
         loaded: &mut RuleKeys,
         flaws: &mut FileErrors,
-    ) -> Option<Rule> {
-        let at = self.keys.as_ref().map_or(line, |(at, _)| *at);
-        let keys = self.load_keys(folder, loaded).map_err(|why| format!("keys: {why}"));
-        let keys = flaws.ok_or_record(at, keys);
-        if self.audience.is_empty() {
+    ) -> Result<Option<Rule>, TypeError> {
+        for field in self.fields.iter().filter(|field| !KEYS.contains(&field.name.as_str())) {
+            flaws.add(field.position.line, unknown_key_error(&field.name, KEYS.into_iter()));
+        }
+        let issuer = expect_text(self.required("issuer")?)?;
+        let audience = items(self.required("audience")?)?;
+        let name = self.text("name")?.unwrap_or_else(|| issuer.clone());
+        let given = self.optional("endpoints").map_or(Ok(Items::none(self.line)), items)?;
+        let endpoints_line = given.line;
+        if requirement == EndpointsRequirement::Required && given.is_empty() {
+            let why = "endpoints is missing: list the endpoints that the rule allows";
+            flaws.add(self.line, why.into());
+        }
+        let role = self.role(requirement, flaws);
+        let files = [self.text("keys-ca")?, self.text("keys-token-file")?];
+        let keys = self.load_keys(&issuer, files, folder, loaded);
+        let keys_line = self.optional("keys").map_or(self.line, |node| node.position.line);
+        let keys = flaws.ok_or_record(keys_line, keys.map_err(|why| format!("keys: {why}")));
+        if audience.is_empty() {
             let why = "audience: expected at least one value; otherwise tokens issued for other \
                 applications would be accepted";
-            flaws.add(self.audience.line, why.into());
+            flaws.add(audience.line, why.into());
         }
-        let audience = parse_each("audience", self.audience, flaws, |one| Ok(clean(one)));
-        if let Some((at, claims)) = &self.claims
-            && claims.is_empty()
+        let audience = parse_each("audience", audience, flaws, |one| Ok(clean(one)));
+        let claims = self.claims(flaws)?;
+        let algorithms = self.algorithms(flaws)?;
+        let endpoints = parse_each("endpoints", given, flaws, |text| Template::parse(&clean(text)));
+        let Some(keys) = keys else { return Ok(None) };
+        let rule = Rule { name, issuer, audience, keys, algorithms, claims, endpoints, role };
+        if requirement == EndpointsRequirement::Unsupported
+            && self.optional("endpoints").is_some()
+            && !rule.endpoints.iter().any(Template::matches_all_endpoints)
         {
-            let why = "match is empty, which would accept every token of the issuer and audience; \
-                list the required claims, or remove the key";
-            flaws.add(*at, why.into());
+            let why = "endpoints: an admin token cannot be limited to endpoints, and would have full \
+                access; remove endpoints, and use match to choose the operators";
+            flaws.add(endpoints_line, why.into());
         }
-        let claims = self.claims.map(|(_, claims)| claims).unwrap_or_default();
-        for (name, value) in
-            claims.iter().filter(|(_, value)| looks_like_unsupported_pattern(value))
-        {
-            let why = "is compared literally, except for *; lists and regular expressions are not \
-                supported, so write one rule for each value";
-            flaws.warn(line, format!("match: {name}: {value:?} {why}"));
+        warn_of_overlaps(&rule, endpoints_line, flaws);
+        if admits_any_github_account(&rule) {
+            flaws.add(self.line, ANY_GITHUB_ACCOUNT_MESSAGE.into());
         }
-        let algorithms = self.algorithms.map(|given| {
-            if given.is_empty() {
-                let why = "algorithms is empty; list some, or remove the key to accept all";
-                flaws.add(given.line, why.into());
-            }
-            parse_each("algorithms", given, flaws, |name| {
-                // EdDSA is the only name that is not in uppercase.
-                name.to_ascii_uppercase()
-                    .replace("EDDSA", "EdDSA")
-                    .parse()
-                    .map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
-            })
-        });
-        let endpoints = self.endpoints.map(|given| {
-            parse_each("endpoints", given, flaws, |text| Template::parse(&clean(text)))
-        });
-        Some(Rule {
-            name: self.name.unwrap_or_else(|| self.issuer.clone()),
-            issuer: self.issuer,
-            audience,
-            keys: keys?,
-            algorithms: algorithms.unwrap_or_default(),
-            claims: claims.iter().map(|(name, is)| (Claim::new(&clean(name)), clean(is))).collect(),
-            endpoints: endpoints.unwrap_or_default(),
-            role,
-        })
+        Ok(Some(rule))
     }
 
-    fn load_keys(&self, folder: &Path, loaded: &mut RuleKeys) -> Result<Keys, String> {
-        let (url, discover) = match self.keys.as_ref().map(|(_, keys)| keys) {
-            None => (&self.issuer, true),
+    fn role(&self, requirement: EndpointsRequirement, flaws: &mut FileErrors) -> Role {
+        let is_admin = requirement != EndpointsRequirement::Required;
+        let Some(scope) = self.find("scope") else {
+            return if is_admin { Role::Operator } else { Role::User };
+        };
+        let why = match scope.text() {
+            _ if !is_admin => "applies only to the admin port; remove the key",
+            Some("full") => return Role::Operator,
+            Some("read") => return Role::Reader,
+            Some(_) | None => "expected read or full",
+        };
+        flaws.add(scope.position.line, format!("scope: {why}"));
+        Role::User
+    }
+
+    fn claims(&self, flaws: &mut FileErrors) -> Result<Vec<(Claim, String)>, TypeError> {
+        let Some(node) = self.find("match") else { return Ok(Vec::new()) };
+        let mut claims = BTreeMap::new();
+        for Field { name, node, .. } in expect_mapping(node)? {
+            let value = expect_text(node)?;
+            if looks_like_unsupported_pattern(&value) {
+                let why = "is compared literally, except for *; lists and regular expressions are not \
+                    supported, so write one rule for each value";
+                flaws.warn(self.line, format!("match: {name}: {value:?} {why}"));
+            }
+            claims.insert(name, (Claim::new(&clean(name)), clean(&value)));
+        }
+        if claims.is_empty() {
+            let why = "match is empty, which would accept every token of the issuer and audience; \
+                list the required claims, or remove the key";
+            flaws.add(node.position.line, why.into());
+        }
+        Ok(claims.into_values().collect())
+    }
+
+    fn algorithms(&self, flaws: &mut FileErrors) -> Result<Vec<Algorithm>, TypeError> {
+        let Some(node) = self.find("algorithms") else { return Ok(Vec::new()) };
+        if node.is_empty() {
+            let why = "algorithms is empty; list some, or remove the key to accept all";
+            return Err(TypeError(node.position.line, why.into()));
+        }
+        Ok(parse_each("algorithms", items(node)?, flaws, |name| {
+            // EdDSA is the only name that is not in uppercase.
+            let exact = name.to_ascii_uppercase().replace("EDDSA", "EdDSA");
+            exact.parse().map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
+        }))
+    }
+
+    fn load_keys(
+        &self,
+        issuer: &str,
+        [ca_file, token_file]: [Option<String>; 2],
+        folder: &Path,
+        loaded: &mut RuleKeys,
+    ) -> Result<Keys, String> {
+        let (url, discover) = match self.optional("keys").map(Node::to_json) {
+            None => (issuer.to_owned(), true),
             Some(Value::String(at)) if at.contains("://") && !at.starts_with('{') => (at, false),
             Some(Value::String(file)) => {
                 return loaded.load_from(Location::File(resolve(folder, file.as_ref())?));
             }
-            Some(set) => return loaded.load_inline(set),
+            Some(set) => return loaded.load_inline(&set),
         };
         if discover && !url.contains("://") {
             return Err(
@@ -309,17 +276,38 @@ impl RawRule {
                     .into(),
             );
         }
-        check_key_url(url)?;
-        let path = |key: &str, file: &Option<String>| {
-            let found = file.as_ref().map(|file| resolve(folder, Path::new(file))).transpose();
+        check_key_url(&url)?;
+        let path = |key: &str, file: Option<String>| {
+            let found = file.map(|file| resolve(folder, file.as_ref())).transpose();
             found.map_err(|why| format!("{key}: {why}"))
         };
-        let root_cas = path("keys-ca", &self.keys_ca)?;
+        let root_cas = path("keys-ca", ca_file)?;
         let tls = ClientTls { root_cas, ..ClientTls::default() };
-        let token_file = path("keys-token-file", &self.keys_token_file)?;
-        let remote = Remote { url: url.clone(), discover, tls, token_file };
+        let token_file = path("keys-token-file", token_file)?;
+        let remote = Remote { url, discover, tls, token_file };
         loaded.load_from(Location::Url(remote))
     }
+
+    fn find(&self, name: &str) -> Option<&Node> {
+        Some(&self.fields.iter().find(|field| field.name == name)?.node)
+    }
+
+    fn required(&self, name: &str) -> Result<&Node, TypeError> {
+        self.find(name).ok_or_else(|| TypeError(self.line, format!("{name} is missing")))
+    }
+
+    /// Treats a key without a value as absent, which is wrong for a key that restricts the rule.
+    fn optional(&self, name: &str) -> Option<&Node> {
+        self.find(name).filter(|node| !node.is_null())
+    }
+
+    fn text(&self, name: &str) -> Result<Option<String>, TypeError> {
+        self.optional(name).map(expect_text).transpose()
+    }
+}
+
+fn items(node: &Node) -> Result<Items, TypeError> {
+    Items::one_or_list(node.position.line, node)
 }
 
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.

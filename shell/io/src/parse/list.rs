@@ -13,16 +13,14 @@ pub(crate) struct TypeError(pub(crate) u64, pub(crate) String);
 ///
 /// Two strings are used in error messages: `first` is an example of a rule's first line, and
 /// `means` describes the effect of an empty list.
-pub(crate) fn parse_rules<T>(
+pub(crate) fn parse_rules(
     text: &str,
     (first, means): (&str, &str),
     flaws: &mut FileErrors,
-    read: fn(u64, &[Field], &mut FileErrors) -> Result<T, TypeError>,
-) -> Vec<(u64, T)> {
-    let mut rules = Vec::new();
+    mut read: impl FnMut(u64, &[Field], &mut FileErrors) -> Result<(), TypeError>,
+) {
     if text.trim().is_empty() {
-        flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
-        return rules;
+        return flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
     }
     for (line, _, why) in yaml::find_invisible_chars(text) {
         flaws.warn(line, why);
@@ -33,10 +31,10 @@ pub(crate) fn parse_rules<T>(
     match yaml::parse(text, values_max, |_| None) {
         Ok(Node { value: Value::List(items), .. }) => {
             for item in items {
-                let line = item.position.line;
-                match rule_fields(&item).and_then(|fields| read(line, fields, flaws)) {
-                    Ok(rule) => rules.push((line, rule)),
-                    Err(TypeError(line, why)) => flaws.add(line, why),
+                let result =
+                    rule_fields(&item).and_then(|keys| read(item.position.line, keys, flaws));
+                if let Err(TypeError(line, why)) = result {
+                    flaws.add(line, why);
                 }
             }
         }
@@ -47,7 +45,6 @@ pub(crate) fn parse_rules<T>(
         }
         Err((position, why)) => flaws.add(position.line, why),
     }
-    rules
 }
 
 fn has_only_comments(text: &str) -> bool {

@@ -153,11 +153,12 @@ pub(super) fn parse(
     let mut index = PatternIndex::default();
     let mut flaws = FileErrors::default();
     let mut patterns = Vec::<EndpointPattern>::new();
-    for (line, mut value) in parse_rules(text, SYNTAX_HELP, &mut flaws, RawRule::read) {
-        let Some(endpoint) = value.take_endpoint(line, &mut flaws) else { continue };
-        if value.take_hosts(&endpoint, &mut parsed.hosts, &mut flaws) && value.0.is_empty() {
+    parse_rules(text, SYNTAX_HELP, &mut flaws, |line, fields, flaws| {
+        let mut value = RawRule::read(fields)?;
+        let Some(endpoint) = value.take_endpoint(line, flaws) else { return Ok(()) };
+        if value.take_hosts(&endpoint, &mut parsed.hosts, flaws) && value.0.is_empty() {
             // A rule with only `hosts` defines custom domains and does not affect access control.
-            continue;
+            return Ok(());
         }
         let is_ban = value.only_denies_networks();
         if let Some(above) = index.first_match(endpoint.as_str()).filter(|_| !is_ban) {
@@ -178,9 +179,9 @@ pub(super) fn parse(
             key.set(&mut keys, &NOBODY.to_string()).expect("a valid network");
         }
         let Some((mut rule, users)) =
-            value.validate(file, (endpoint, keys), requires_tokens, &mut flaws)
+            value.validate(file, (endpoint, keys), requires_tokens, flaws)
         else {
-            continue;
+            return Ok(());
         };
         if is_ban {
             rule.inheritance = Inheritance::Implied;
@@ -197,18 +198,19 @@ pub(super) fn parse(
             if given.is_empty() {
                 flaws.add(line, format!("{key}: expected at least one file"));
             }
-            parse_each(key, given, &mut flaws, |named| {
+            parse_each(key, given, flaws, |named| {
                 parsed.add_network_file(purpose, file, named, broken_lists, previous)
             });
         }
         parsed.rules.push(rule);
-    }
+        Ok(())
+    });
     parsed.warnings = flaws.warnings(file);
     flaws.into_result(file).map(|()| parsed)
 }
 
 impl RawRule {
-    fn read(_: u64, fields: &[Field], _: &mut FileErrors) -> Result<Self, TypeError> {
+    fn read(fields: &[Field]) -> Result<Self, TypeError> {
         let mut keys = BTreeMap::new();
         for Field { name, position, node } in fields {
             let is_list = [ALLOW_FILE, DENY_FILE, "hosts"].contains(&name.as_str())
