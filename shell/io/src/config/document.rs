@@ -21,19 +21,10 @@ pub(super) struct Document {
     pub(super) errors: Vec<Problem>,
     /// A warning for each value of which a part is an empty variable.
     pub(super) empty_variable_warnings: Vec<Problem>,
-    /// The keys that are present without any value.
-    pub(super) blank_keys: Vec<BlankKey>,
+    /// The keys whose value is null, `[]` or `{}`, and whether each belongs to a listener.
+    pub(super) blank_keys: Vec<(Position, String, bool)>,
     /// Messages about invisible characters in the file, each with its location.
     pub(super) invisible_char_warnings: Vec<String>,
-}
-
-/// A key whose value is null, an empty list or an empty mapping.
-pub(super) struct BlankKey {
-    /// The dotted name of the key.
-    pub(super) name: String,
-    pub(super) position: Position,
-    /// Whether the key belongs to an item of `listeners`.
-    pub(super) in_listener: bool,
 }
 
 /// One key and value from a configuration file. A list produces one entry per item.
@@ -163,24 +154,13 @@ impl Reader<'_> {
                 self.report(key, name, EMPTY_RESTRICTION);
             }
             _ if node.is_empty() => {
-                let in_listener = self.in_listener;
-                self.document.blank_keys.push(BlankKey {
-                    name: name.into(),
-                    position: key,
-                    in_listener,
-                });
+                self.document.blank_keys.push((key, name.into(), self.in_listener))
             }
             _ if is_headers_key(name) => self.read_headers(name, key, node),
             Value::Map(_) if (self.takes_mappings)(name) => {
                 self.report(node.position, name, "expected a list, with a dash before each item");
             }
-            Value::Map(_) if is_routes => {
-                self.report(
-                    node.position,
-                    name,
-                    "expected a list, such as [{path: /api, addr: 8000}]",
-                );
-            }
+            Value::Map(_) if is_routes => self.report(node.position, name, NOT_A_LIST_OF_ROUTES),
             Value::Map(fields) => self.read_map(name, fields),
             Value::List(items) => {
                 for (index, item) in items.iter().enumerate() {
@@ -213,11 +193,7 @@ impl Reader<'_> {
         self.in_listener = true;
         for item in items {
             let Value::Map(fields) = &item.value else {
-                self.report(
-                    item.position,
-                    "",
-                    "expected a listener with the keys endpoint and addr",
-                );
+                self.report(item.position, "", NOT_A_LISTENER);
                 continue;
             };
             self.read_map("", fields);
@@ -250,13 +226,7 @@ impl Reader<'_> {
                     is_list_item: true,
                     expands_to_empty: false,
                 }),
-                Err(_) if node.is_null() => {
-                    self.report(
-                        node.position,
-                        name,
-                        "expected a value, or \"\" to remove the header",
-                    );
-                }
+                Err(_) if node.is_null() => self.report(node.position, name, BLANK_HEADER),
                 Err(why) => self.report(node.position, name, why),
             }
         }
@@ -290,7 +260,7 @@ impl Reader<'_> {
         if name == "addr" && text.ends_with('/') && !text.contains("://") {
             return Err(why);
         }
-        // A value that is wholly empty counts as unset, but a default URL would be another server.
+        // A wholly empty value counts as unset, but the default of a URL could be another server.
         if !text.is_empty() || name.ends_with("-url") {
             self.document.empty_variable_warnings.push(Problem::new(node.position, name, why));
         }
@@ -349,6 +319,9 @@ const NOT_A_MAPPING: &str = "expected keys and values, not a list. If this is a 
      check the configuration file that refers to it: pico config check pico.yaml";
 const NOT_A_LIST_OF_LISTENERS: &str =
     "expected a list of listeners, each starting with a dash, such as: - endpoint: my-endpoint";
+const NOT_A_LISTENER: &str = "expected a listener with the keys endpoint and addr";
+const NOT_A_LIST_OF_ROUTES: &str = "expected a list, such as [{path: /api, addr: 8000}]";
+const BLANK_HEADER: &str = "expected a value, or \"\" to remove the header";
 const EMPTY_RESTRICTION: &str =
     "expected at least one value; remove the key if you want no such restriction";
 

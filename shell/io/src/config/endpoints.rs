@@ -49,19 +49,16 @@ impl EndpointsFile {
         let parsed = Reloadable::open(vec![path.clone()], make)?;
         let mut users = BTreeMap::new();
         let mut flaws = FileErrors::default();
+        let is_strict = broken_lists == BrokenLists::Fail;
         for UsersPath { path: file, line, redacted_error } in parsed.get().users_files.values() {
             if !users.contains_key(file) && !flaws.is_full() {
                 let found = redacted_error.clone().map_or_else(|| read_users_file(file), Err);
                 let mut tracked =
                     UsersFile::from_loaded(file.clone(), found.clone().unwrap_or_default());
-                match (found, broken_lists) {
-                    (Ok(_), _) => {}
-                    (Err(why), BrokenLists::Fail) => {
-                        flaws.add(*line, format!("{USERS_FILE}: {why}"));
-                    }
-                    (Err(why), BrokenLists::CloseEndpoints) => {
-                        tracked.mark_broken(why, redacted_error.clone());
-                    }
+                match found {
+                    Ok(_) => {}
+                    Err(why) if is_strict => flaws.add(*line, format!("{USERS_FILE}: {why}")),
+                    Err(why) => tracked.mark_broken(why, redacted_error.clone()),
                 }
                 users.insert(file.clone(), tracked);
             }

@@ -171,31 +171,26 @@ impl<S> Keys<S> {
     }
 
     fn overrides(&self, matches: &ArgMatches) -> Sources {
-        let mut blank_variables = Vec::new();
-        let overrides = self.iter().filter_map(|key| {
+        let mut sources = Sources::default();
+        for key in self.iter() {
+            let texts = matches.get_many::<String>(key.name).into_iter().flatten();
+            let mut values: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
+            let is_variable = matches.value_source(key.name) == Some(ValueSource::EnvVariable);
+            let mut source =
+                if is_variable { key.env_var_name() } else { format!("--{}", key.name) };
             if key.shape == Shape::Switch && matches.get_flag(&key.negated_flag_name()) {
-                let texts = vec!["false".into()];
-                let from = format!("--{}", key.negated_flag_name());
-                return Some((
-                    key.name,
-                    Assignment { values: texts, source: from, locations: Vec::new() },
-                ));
+                values = vec!["false".into()];
+                source = format!("--{}", key.negated_flag_name());
             }
-            let texts = matches.get_many::<String>(key.name)?;
-            let texts: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
-            let from = match matches.value_source(key.name) {
-                // An empty environment variable counts as unset.
-                Some(ValueSource::EnvVariable) if texts.iter().all(String::is_empty) => {
-                    blank_variables
-                        .push(EmptySetting { name: key.name.into(), source: key.env_var_name() });
-                    return None;
-                }
-                Some(ValueSource::EnvVariable) => key.env_var_name(),
-                Some(_) | None => format!("--{}", key.name),
-            };
-            Some((key.name, Assignment { values: texts, source: from, locations: Vec::new() }))
-        });
-        Sources { overrides: overrides.collect(), blank_variables, ..Sources::default() }
+            // An empty environment variable counts as unset.
+            if is_variable && values.iter().all(String::is_empty) {
+                sources.blank_variables.push(EmptySetting { name: key.name.into(), source });
+            } else if !values.is_empty() {
+                let given = Assignment { values, source, locations: Vec::new() };
+                sources.overrides.insert(key.name, given);
+            }
+        }
+        sources
     }
 }
 

@@ -256,12 +256,8 @@ fn parse_listener_item(
         if !KEYS.is_listener_key(&entry.name) {
             errors.add(item.unknown_key_error(entry, KEYS.allowed_in_listener));
         } else if entry.is_list_item {
-            errors.add(
-                item.value_error(
-                    entry,
-                    format!("expected one value; add an item to {LISTENERS_KEY}"),
-                ),
-            );
+            let why = format!("expected one value; add an item to {LISTENERS_KEY}");
+            errors.add(item.value_error(entry, why));
         }
     }
     let [endpoint, addr] = item.require_endpoint_and_addr(errors)?;

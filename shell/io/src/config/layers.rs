@@ -1,7 +1,7 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
-use super::document::{BlankKey, Entry, LISTENERS_KEY, Problem, is_headers_key};
+use super::document::{Entry, LISTENERS_KEY, Problem, is_headers_key};
 use super::empty::EmptySetting;
 use super::ignored::misnamed_variable_warning;
 use super::key::{InputFiles, Key, Keys};
@@ -353,32 +353,27 @@ impl<S> Keys<S> {
                 continue;
             };
             key.expand_home(&mut entry.text);
-            let known = layers.assignments.contains_key(key.name);
-            if let Some(why) = structure_error(key, entry, known) {
+            let source = location(entry.value_position);
+            if let Some(why) = structure_error(key, entry, layers.is_given(key.name)) {
                 wrong.push(Problem::new(entry.value_position, name, why));
                 continue;
             }
-            match key
-                .precheck_value(&entry.text, files)
-                .and_then(|()| key.set(settings, &entry.text))
-            {
+            let checked = key.precheck_value(&entry.text, files);
+            match checked.and_then(|()| key.set(settings, &entry.text)) {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to
                 // nothing, treat the key as unset, so that the default applies.
                 Err(_) if entry.expands_to_empty && !key.default.is_empty() => {
-                    layers.empty_settings.push(EmptySetting {
-                        name: name.into(),
-                        source: location(entry.value_position),
-                    });
+                    layers.empty_settings.push(EmptySetting { name: name.into(), source });
                     continue;
                 }
                 Err(why) => wrong.push(Problem::new(entry.value_position, name, why)),
             }
             let given = layers.assignments.entry(key.name).or_default();
             given.values.push(entry.text.clone());
-            given.locations.push(location(entry.value_position));
+            given.locations.push(source.clone());
             if given.source.is_empty() {
-                given.source = location(entry.value_position);
+                given.source = source;
             }
         }
         // The keys of a listener override the `service` keys with the same names.
@@ -391,12 +386,9 @@ impl<S> Keys<S> {
                 false
             });
         }
-        for BlankKey { name, position: at, in_listener } in document.blank_keys {
-            if self.has_security_setting(&if in_listener {
-                format!("service.{name}")
-            } else {
-                name.clone()
-            }) {
+        for (at, name, in_listener) in document.blank_keys {
+            let prefix = if in_listener { "service." } else { "" };
+            if self.has_security_setting(&format!("{prefix}{name}")) {
                 layers.blank_security_settings.push((name, location(at)));
             } else if !in_listener {
                 layers.empty_settings.push(EmptySetting { name, source: location(at) });
@@ -411,12 +403,11 @@ impl<S> Keys<S> {
             errors.add(format!("{}: {error}", location(error.position)));
         }
         layers.listeners_location = document.listeners_position.map(|at| format!("{path}:{at}"));
-        if let Some(location) =
-            layers.listeners_location.as_ref().filter(|_| self.allowed_in_listener.is_empty())
+        if let Some(at) = document.listeners_position
+            && self.allowed_in_listener.is_empty()
         {
-            return errors.add(format!(
-                "{location}: listeners is only valid for pico agent; remove it from this file"
-            ));
+            let why = "listeners is only valid for pico agent; remove it from this file";
+            return errors.add(format!("{}: {why}", location(at)));
         }
         for (at, entries) in document.listeners {
             layers.listeners.push(ListenerItem { file: path.to_owned(), position: at, entries });

@@ -20,12 +20,11 @@ impl ListenerItem {
     /// Returns the entry of a required key, or reports that the key is missing.
     pub(super) fn require(&self, name: &str, errors: &mut ConfigErrors) -> Option<&Entry> {
         let entry = self.entries.iter().rfind(|entry| entry.name == name);
-        let location = self.location(self.position);
-        errors.ok_or_record(
-            entry.ok_or_else(|| {
-                format!("{location}: this listener is missing the required key {name}")
-            }),
-        )
+        if entry.is_none() {
+            errors
+                .add(self.error("", &format!("this listener is missing the required key {name}")));
+        }
+        entry
     }
 
     /// Returns the entries of `endpoint` and `addr`, or reports each that is missing.
@@ -66,11 +65,8 @@ impl ListenerItem {
 
     /// Formats the error for an entry whose key is not among the `known` keys.
     pub(super) fn unknown_key_error(&self, entry: &Entry, known: &[&'static str]) -> String {
-        format!(
-            "{}: {}",
-            self.location(entry.key_position),
-            unknown_key_error(&entry.name, known.iter().copied())
-        )
+        let why = unknown_key_error(&entry.name, known.iter().copied());
+        format!("{}: {why}", self.location(entry.key_position))
     }
 
     /// Formats a position in the item's file as `file:line:column`.

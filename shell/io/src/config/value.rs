@@ -1,10 +1,9 @@
 //! Parsers for configuration values: durations, sizes, numbers and addresses.
 
 use crate::driver::srv;
-use ipnet::IpNet;
 use pico_core::internal::memory::MemoryBudget;
 pub(super) use pico_core::internal::rules::parse_bool as flag;
-use pico_core::internal::rules::parse_network_list;
+pub use pico_core::internal::rules::parse_network_list as parse_networks;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
@@ -77,7 +76,7 @@ pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
     Ok(positive_duration(text)?)
 }
 
-fn positive_duration(text: &str) -> Result<Duration, Expected> {
+pub(super) fn positive_duration(text: &str) -> Result<Duration, Expected> {
     match duration(text)? {
         Duration::ZERO => Err(Expected("a duration greater than zero".into())),
         span => Ok(span),
@@ -261,12 +260,6 @@ pub(super) fn parse_seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String>
         }
     };
     split_list(text).map(place).collect()
-}
-
-/// Parses a comma-separated list of CIDR networks or single addresses. IPv4-mapped IPv6 networks
-/// are converted to IPv4, as peer addresses are.
-pub fn parse_networks(text: &str) -> Result<Vec<IpNet>, String> {
-    parse_network_list(text)
 }
 
 /// Parses a list of host names.

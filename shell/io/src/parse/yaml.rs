@@ -86,7 +86,7 @@ fn options(source: &str, values: usize) -> Options {
     budget.enforce_alias_anchor_ratio = false;
     let mut options = serde_saphyr::options! {
         with_snippet: false,
-        // When the parser reports comments, it rejects more than 32 consecutive ones in some places.
+        // If the parser reports comments, it rejects more than 32 in a row in some places.
         emit_comments: false,
         budget: Some(budget),
         duplicate_keys: DuplicateKeyPolicy::PassThrough,

@@ -79,11 +79,8 @@ impl Parsed {
                 return NetworkFile { networks, rule_indexes: Vec::new(), startup_error: None };
             }
             let (networks, error) = network_file::open(path, purpose);
-            NetworkFile {
-                networks: Arc::new(networks),
-                rule_indexes: Vec::new(),
-                startup_error: redacted_error.or(error),
-            }
+            let startup_error = redacted_error.or(error);
+            NetworkFile { networks: Arc::new(networks), rule_indexes: Vec::new(), startup_error }
         });
         list.rule_indexes.push(self.rules.len());
         list.startup_error.clone().filter(|_| broken_lists == BrokenLists::Fail).map_or(Ok(()), Err)
@@ -116,7 +113,9 @@ impl Parsed {
             }
             let have_loaded = files.iter().all(|file| file.has_loaded());
             networks.retain(|network| have_loaded && *network != NOBODY);
-            networks.extend(networks.is_empty().then_some(NOBODY));
+            if networks.is_empty() {
+                networks.push(NOBODY);
+            }
             rule.networks = NetworkSet::new(networks).networks().to_vec();
         }
         Rules::new(rules, self.hosts.clone())
@@ -178,11 +177,8 @@ pub(super) fn parse(
             let key = Key::find("networks").expect("a key of rules");
             key.set(&mut keys, &NOBODY.to_string()).expect("a valid network");
         }
-        let Some((mut rule, users)) =
-            value.validate(file, (endpoint, keys), requires_tokens, flaws)
-        else {
-            return Ok(());
-        };
+        let valid = value.validate(file, endpoint, keys, requires_tokens, flaws);
+        let Some((mut rule, users)) = valid else { return Ok(()) };
         if is_ban {
             rule.inheritance = Inheritance::Implied;
         } else if rule.inheritance != Inheritance::Stated {
@@ -273,7 +269,8 @@ impl RawRule {
     fn validate(
         self,
         file: &Path,
-        (endpoint, mut keys): (EndpointPattern, RuleKeys),
+        endpoint: EndpointPattern,
+        mut keys: RuleKeys,
         requires_tokens: bool,
         flaws: &mut FileErrors,
     ) -> Option<(Rule, Option<UsersPath>)> {
@@ -293,16 +290,12 @@ impl RawRule {
                         .for_each(|message| flaws.warn(line, message));
                 }
                 ("access", _) => {
-                    keys.access = parse_each(&name, given, flaws, |text| {
-                        parse_or_suggest(text, &AccessMode::ALL)
-                    })
-                    .pop();
+                    let parse = |text: &str| parse_or_suggest(text, &AccessMode::ALL);
+                    keys.access = parse_each(&name, given, flaws, parse).pop();
                 }
                 (USERS_FILE, _) => {
-                    users = parse_each(&name, given, flaws, |text| {
-                        Ok(UsersPath::new(file, text, line))
-                    })
-                    .pop();
+                    let parse = |text: &str| Ok(UsersPath::new(file, text, line));
+                    users = parse_each(&name, given, flaws, parse).pop();
                 }
                 _ => flaws.add(line, unknown_key_error(&name, rule_keys())),
             }

@@ -10,7 +10,7 @@ use crate::config::value::{
     FOREVER, append_parsed, count, flag, or_off, parse_count, parse_duration, parse_host_name,
     parse_host_names, parse_listen_address, parse_name, parse_networks, parse_optional,
     parse_percent_as_permille, parse_positive_duration, parse_reachable_address, parse_seed_nodes,
-    parse_size, parse_timeout, parse_worker_count,
+    parse_size, parse_timeout, parse_worker_count, positive_duration,
 };
 use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::parse_key_list;
@@ -163,16 +163,11 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
     key("proxy.timeout.tcp-idle", "DURATION", "off")
         .help("Reset a connection to a TCP endpoint after it has carried no data for this long")
         .set(|s, text| {
-            let is_off = text.eq_ignore_ascii_case("off");
-            s.node.tcp_idle_timeout = Some(parse_timeout(text)?).filter(|_| !is_off);
-            Ok(())
+            or_off(text, positive_duration).map(|found| s.node.tcp_idle_timeout = found)
         }),
     key("proxy.timeout.udp-idle", "DURATION", "2m")
         .help("End a UDP flow after it has carried no datagram for this long")
-        .set(|s, text| {
-            crate::config::parse_positive_duration(text)
-                .map(|found| s.node.udp_idle_timeout = found)
-        }),
+        .set(|s, text| parse_positive_duration(text).map(|found| s.node.udp_idle_timeout = found)),
     key("proxy.timeout.discard", "DURATION", "1m")
         .help("Maximum time to discard the rest of a request body after the response has been sent")
         .set(|s, text| parse_timeout(text).map(|found| s.limits_mut().discard_timeout = found)),
@@ -376,10 +371,7 @@ const ADMIN: &[Key<Server>] = &[
             "Time to the response headers from which pico status and pico explain treat a \
                request as slow",
         )
-        .set(|s, text| {
-            s.node.slow_request = parse_timeout(text)?;
-            Ok(())
-        }),
+        .set(|s, text| parse_timeout(text).map(|found| s.node.slow_request = found)),
     key("admin.recent-clients", "true|false", "true")
         .help("List the addresses and users of the past hour in pico status and on the dashboard")
         .set(|s, text| flag(text).map(|on| s.node.lists_clients = on)),

@@ -76,8 +76,7 @@ pub(crate) fn quoting_hint(line: &str) -> Option<String> {
 fn translate(found: &str) -> String {
     let found = found.lines().next().unwrap_or_default();
     let found = found.split(" at line ").next().unwrap_or_default();
-    let message = TRANSLATIONS.iter().find(|(fragment, _)| found.contains(fragment));
-    match message {
+    match TRANSLATIONS.iter().find(|(fragment, _)| found.contains(fragment)) {
         Some((_, message)) => (*message).to_owned(),
         None => format!("invalid YAML: {found}"),
     }
