@@ -10,7 +10,8 @@
 //!
 //! Signal handlers belong to a whole process, and a missed wakeup hangs its thread. Each check
 //! therefore runs in a child process, which is the calling program, started again with the name of
-//! the calling test. The checks use only the loopback interface.
+//! the calling test. The checks use only the loopback interface, and those of signals run only on
+//! Unix. They resolve only `localhost`, so they cannot detect a lookup that blocks the thread.
 
 mod datagrams;
 mod executor;

@@ -17,7 +17,8 @@ pub use socket2::SockRef;
 /// An async runtime in which each thread runs one future.
 ///
 /// Every socket, timer and signal handler is created on the thread, and inside the future, that
-/// uses it.
+/// uses it. Several threads call [`block_on`](Self::block_on) concurrently, and can listen on
+/// duplicates of one socket.
 #[doc(alias = "Runtime")]
 pub trait Platform: Sized + 'static {
     /// The runtime's name, as printed by `--version`.
@@ -52,7 +53,7 @@ pub trait Platform: Sized + 'static {
     /// Opens a TCP connection. Dropping the future cancels the attempt.
     fn connect(to: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + 'static;
 
-    /// Resolves a host name. Dropping the future cancels the lookup.
+    /// Resolves a host name without blocking the thread. Dropping the future cancels the lookup.
     fn resolve(
         host: String,
         port: u16,
@@ -69,7 +70,8 @@ pub trait Platform: Sized + 'static {
 ///
 /// A method that returns `Pending` must register the waker in `cx`. Reads and writes have separate
 /// wakers, and each direction always passes the same one. A spurious wakeup is harmless, but a
-/// missed wakeup stalls the connection for good.
+/// missed wakeup stalls the connection for good. Dropping the stream must close the socket
+/// immediately.
 pub trait Stream: Unpin {
     /// Returns the underlying socket, for setting socket options.
     fn socket(&self) -> SockRef<'_>;
