@@ -19,7 +19,8 @@ import (
 // Use [errors.Is] to test for these causes. An error can also match the error of a context or of
 // Config.TokenFunc. Operations on a closed client, listener or connection match [net.ErrClosed].
 var (
-	// ErrConfig means that a setting or an endpoint name is invalid.
+	// ErrConfig means that a setting or an endpoint name is invalid, or that a node has rejected
+	// the request for another permanent reason.
 	ErrConfig = errors.New("pico: invalid configuration")
 	// ErrToken means that Config.TokenFunc failed or did not return in time.
 	ErrToken = errors.New("pico: cannot obtain a token")

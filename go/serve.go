@@ -11,7 +11,8 @@ import (
 
 // Serve is like server.Serve(l), but tracks whether each request's handler has run. The nodes can
 // then retry the requests that net/http drops at the start of [http.Server.Shutdown], and a handler
-// that panics always causes a reset.
+// that panics always causes a reset. With server.Serve(l), Shutdown can also outlast its context
+// on a slow link.
 //
 // Serve wraps the server's Handler, ConnContext and ConnState, so do not change them afterward.
 // Several Pico listeners can share a server. Use another server for other listeners.

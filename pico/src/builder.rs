@@ -104,7 +104,8 @@ impl ClientBuilder {
 
     /// Sets whether the system's CAs are trusted for the server's certificate, which is the default.
     /// Pass `false` to trust only [`root_cas`](Self::root_cas) and
-    /// [`root_cas_pem`](Self::root_cas_pem). HTTPS proxies and services are not affected.
+    /// [`root_cas_pem`](Self::root_cas_pem). Services are not affected, and an HTTPS proxy is
+    /// always verified against the system's CAs and `root_cas`.
     pub fn system_cas(mut self, trust: bool) -> Self {
         self.options.tls.set_system_cas(trust);
         self

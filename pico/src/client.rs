@@ -127,6 +127,8 @@ impl Client {
     /// and its clones.
     ///
     /// Keep accepting and serving meanwhile, so that requests that are already on their way succeed.
+    /// A server that does not respond delays the shutdown by about 5 seconds, or longer if output
+    /// is still in transit.
     pub async fn shutdown(&self) {
         self.0.shutdown().await;
     }

@@ -26,7 +26,7 @@ use std::path::Path;
 #[must_use = "dropping the server shuts it down"]
 pub struct Server(pub(crate) Node);
 
-/// Configures a [`Server`]. The defaults are those of `pico server`.
+/// Configures a [`Server`]. The defaults are those of `pico server`, but `state-dir` has none.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct ServerBuilder {
