@@ -17,7 +17,7 @@ use pico_io::parse::secret;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use pico_io::transport::proxy::ProxyUrl;
-use pico_io::transport::tls::ClientTls;
+use pico_io::transport::tls::{ClientTls, SuppliedTls};
 use std::io;
 use std::time::Duration;
 
@@ -159,8 +159,9 @@ impl Session {
         })
     }
 
-    /// Makes requests use an HTTP proxy, as an agent with this `connect.proxy-url` does.
-    pub(super) fn use_proxy(&mut self, url: ProxyUrl) {
+    /// Makes requests use an HTTP proxy, and trust an invite's CA, as an agent does.
+    pub(super) fn connect_like_agent(&mut self, url: ProxyUrl, supplied_tls: SuppliedTls) {
+        self.client.supplied_tls = supplied_tls;
         self.client.use_proxy = true;
         self.client.proxy_url = url;
     }

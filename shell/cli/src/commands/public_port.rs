@@ -13,7 +13,7 @@ use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;
 use pico_io::transport::proxy::ProxyUrl;
-use pico_io::transport::tls::ClientTls;
+use pico_io::transport::tls::{ClientTls, SuppliedTls};
 use serde_json::json;
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -31,6 +31,7 @@ pub(super) struct PortRequester {
 struct Api {
     url: String,
     tls: ClientTls,
+    supplied_tls: SuppliedTls,
     proxy: ProxyUrl,
     token: TokenOrigin,
     connect: fn(AdminTarget) -> Result<Session, Failure>,
@@ -75,7 +76,9 @@ impl PortRequester {
     ) -> Result<Option<Self>, Failure> {
         let Some((url, tls, proxy)) = agent.tenant_api() else { return Ok(None) };
         let token = agent.token_origin();
-        let api = Api { url: url.clone(), tls, proxy, token, connect: Session::connect::<P> };
+        let supplied_tls = agent.supplied_tls().clone();
+        let connect = Session::connect::<P>;
+        let api = Api { url: url.clone(), tls, supplied_tls, proxy, token, connect };
         let mut requests: Vec<_> = agent.public_ports().iter().cloned().map(Request::new).collect();
         for request in requests.iter_mut().filter(|_| is_from_flag) {
             match api.create(&request.port) {
@@ -186,7 +189,7 @@ impl Api {
         };
         let mut session =
             (self.connect)(target).map_err(|why| io::Error::other(why.to_string()))?;
-        session.use_proxy(self.proxy.clone());
+        session.connect_like_agent(self.proxy.clone(), self.supplied_tls.clone());
         Ok(session)
     }
 }

@@ -289,6 +289,11 @@ impl Agent {
         self.tls.root_cas.as_deref()
     }
 
+    /// Returns the TLS settings for the server that are not in files, such as an invite's CA.
+    pub const fn supplied_tls(&self) -> &SuppliedTls {
+        &self.supplied_tls
+    }
+
     /// Returns the URL of the tenants' API with its TLS and proxy settings, if a profile or an invite names it.
     pub fn tenant_api(&self) -> Option<(String, ClientTls, ProxyUrl)> {
         Some((self.tenant_api.clone()?, self.tls.clone(), self.proxy_url.clone()))

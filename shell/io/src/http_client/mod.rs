@@ -16,7 +16,7 @@ use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl, env_var};
 use crate::transport::stream::{ConnectRequest, DialProfile};
-use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::tls::{ClientTls, Profile, ReloadedConfig, SuppliedTls};
 use exchange::{Exchange, Handle};
 use pico_core::head::ResponseHead;
 use pico_core::host::Fault;
@@ -32,6 +32,8 @@ use std::time::Duration;
 pub struct Client {
     /// TLS settings. After a redirect to another origin, only the trusted CAs apply.
     pub tls: ClientTls,
+    /// TLS settings that are not in files, such as the CA of an invite.
+    pub supplied_tls: SuppliedTls,
     /// Maximum time for a request, including DNS lookups, redirects and the response body.
     pub timeout: Duration,
     /// The part of [`Self::timeout`] that is available for connecting.
@@ -96,6 +98,7 @@ impl Client {
     pub fn new<P: Platform>() -> Self {
         Self {
             tls: ClientTls::default(),
+            supplied_tls: SuppliedTls::default(),
             timeout: Duration::from_secs(10),
             connect_timeout: Duration::MAX,
             body_max: 1 << 20,
@@ -210,11 +213,13 @@ impl Client {
     }
 
     fn tls_profile(&mut self, tls: &ClientTls, host: &str) -> Result<Profile, Error> {
-        let config =
-            self.tls_configs.get(tls).cloned().map_or_else(|| ReloadedConfig::open(tls), Ok);
-        let config = config.map_err(|wrong| Error::Tls(wrong.join("; ")))?;
-        self.tls_configs.insert(tls.clone(), Arc::clone(&config));
-        Ok(Profile { config, name: tls.name(host).map_err(Error::Tls)? })
+        if let Some(config) = self.tls_configs.get(tls).cloned() {
+            return Ok(Profile { config, name: tls.name(host).map_err(Error::Tls)? });
+        }
+        let profile = Profile::open_with(tls, host, &self.supplied_tls)
+            .map_err(|errors| Error::Tls(errors.join("; ")))?;
+        self.tls_configs.insert(tls.clone(), Arc::clone(&profile.config));
+        Ok(profile)
     }
 }
 

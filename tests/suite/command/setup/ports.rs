@@ -19,6 +19,7 @@ mod driver {
 }
 pico_support::once!(
     port_of_an_agent_closes_without_the_flag_or_the_key,
+    agent_with_only_an_invite_gets_its_port_from_a_server_with_a_private_ca,
     port_opens_on_each_node_that_can_bind_it,
     flag_is_refused_where_it_cannot_work,
     udp_agent_without_a_name_explains_how_to_share_its_port,
@@ -91,6 +92,15 @@ fn port_carries_tcp_and_udp_until_it_is_deleted(on: &'static Runtime) {
     laptop.run(&format!("port delete {}", port.port())).ok();
     assert!(TcpStream::connect(port).is_err());
     tcp.wait_for("the end of the address", |line| line.contains(r#""urls":[]"#).then_some(()));
+}
+
+fn agent_with_only_an_invite_gets_its_port_from_a_server_with_a_private_ca(on: &'static Runtime) {
+    let (host, _server, _laptop, port) = set_up(on, "ports-invite", "");
+    let invite = host.run("invite bob").ok();
+    let job = Machine::new(on, "ports-invite-job");
+    let mut command = job.command("tcp 9 --name game --public-port --json");
+    let mut agent = Process::start("pico", command.env("PICO_CONNECT_TOKEN", invite));
+    assert_eq!(urls(&mut agent), [format!("tcp://bob-game.localhost:{}", port.port())]);
 }
 
 fn port_of_an_agent_closes_without_the_flag_or_the_key(on: &'static Runtime) {
