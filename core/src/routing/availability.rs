@@ -1,7 +1,7 @@
 //! Which targets lead to agents that are paused, fail their health check or have gone silent.
 //!
 //! A node learns this from its own tunnels, and from entries in the other nodes' gossip directories
-//! (`spec/routing.md`).
+//! (`spec/gossip.md`).
 
 use super::key::{RouteKey, ShortKey};
 use super::routes::{Routes, Target, Upstream};

@@ -1,7 +1,7 @@
 //! How far away the upstreams of an endpoint are.
 //!
 //! The distance of an upstream is the round-trip time to its node, plus the distance from that node
-//! to the agent. `spec/routing.md` specifies both.
+//! to the agent.
 
 use super::key::{RouteKey, ShortKey};
 use super::routes::{Routes, Target, Upstream};

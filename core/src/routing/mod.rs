@@ -65,7 +65,7 @@
 //! ```
 //!
 //! Before Pico's workers call `choose`, they also narrow the candidates by health checks, outlier
-//! detection and distance. `spec/routing.md` in the repository specifies the complete behavior.
+//! detection and distance.
 
 pub(crate) mod availability;
 mod choose;

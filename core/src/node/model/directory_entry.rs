@@ -17,11 +17,11 @@ use crate::routing::{AgentDistance, Protocol, RouteKey, ShortKey};
 pub enum DirectoryEntry {
     /// The number of the node's tunnels for an endpoint, which gossip rounds down.
     Route(RouteKey, u32),
-    /// How many of those tunnels are available, unless all are (`spec/routing.md`).
+    /// How many of those tunnels are available, unless all are (`spec/gossip.md`).
     Available(ShortKey, Option<u32>),
-    /// How many of those tunnels are available and respond, if any is silent (`spec/routing.md`).
+    /// How many of those tunnels are available and respond, if any is silent (`spec/gossip.md`).
     Responsive(ShortKey, Option<u32>),
-    /// The distance of the nearest agent of those tunnels (`spec/routing.md`).
+    /// The distance of the nearest agent of those tunnels (`spec/gossip.md`).
     AgentDistance(ShortKey, AgentDistance),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
     Protection(ShortKey, Option<Protection>),

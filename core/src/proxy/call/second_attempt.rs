@@ -1,5 +1,5 @@
 //! Which calls may be sent a second time while their first attempt continues, and how such a call
-//! moves to the second attempt (`spec/routing.md`, "Second attempts").
+//! moves to the second attempt.
 
 use super::{Action, Call, Caller, ResponseProgress, Stage};
 use crate::basics::prelude::*;

@@ -1,5 +1,4 @@
-//! Detects that the peer of a tunnel or link has gone silent, long before the heartbeat times out
-//! (`spec/routing.md`).
+//! Detects that the peer of a tunnel or link has gone silent, long before the heartbeat times out.
 //!
 //! Like gRPC's keepalive (proposal A8), the detector pings only a connection that is in use, and
 //! accepts any byte as a sign of life. Its verdict closes no connection, and only gives calls another

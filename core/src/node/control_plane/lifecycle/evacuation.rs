@@ -1,4 +1,4 @@
-//! Decides how long a draining node waits for its agents to move (`spec/routing.md`).
+//! Decides how long a draining node waits for its agents to move.
 //!
 //! The decision needs nothing from the agents but their usual reconnection, so it works with all
 //! versions. A route change costs a few lookups. Only a change of the live nodes visits every

@@ -1,5 +1,4 @@
-//! Races a second attempt of a request against the first, which a silent target may have swallowed
-//! (`spec/routing.md`, "Second attempts").
+//! Races a second attempt of a request against the first, which a silent target may have swallowed.
 //!
 //! The second attempt has a call ID of its own, so that its stream events can be told from those of
 //! the first. The caller learns of the second attempt only if that attempt wins.
