@@ -87,6 +87,7 @@ fn check_webhook(run: &Run, online: &BTreeSet<&str>) -> Result<(), String> {
         }
         last.insert(endpoint, attempt);
     }
+    // The history of a deleted tenant is erased.
     last.retain(|endpoint, _| !run.administration.has_deleted_owner(endpoint.as_str()));
     for (endpoint, attempt) in last {
         let (id, is_online) = (&attempt.delivery.id, online.contains(endpoint.as_str()));

@@ -1,4 +1,7 @@
 //! Invariant 4: packets from outside the cluster have no effect.
+//!
+//! A forged packet is one that even a cluster without a key can recognize: it is truncated or
+//! replayed, or belongs to another cluster or protocol version.
 
 use super::Violation;
 use super::gossipers::{self, Gossiper, RoundRobin};

@@ -30,7 +30,8 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Returns what, other than the rate of new connections, can keep an agent from moving.
+/// Returns what, other than the rate of new connections, can keep an agent from moving. A load
+/// balancer must retire a node within `drain-delay`.
 fn excuse(run: &Run, tunnel: &Tunnel, at: Instant) -> Option<Excuse> {
     let shape = &run.case.shape;
     let is_involved =
