@@ -19,9 +19,9 @@ pub mod acme {
 /// The requests of the admin API.
 pub mod admin {
     pub use crate::node::api::admin::Edit;
+    pub use crate::node::api::admin::routes::parse_operation;
     pub use crate::node::api::admin::{Caller, Operation, Request, RequestId, Response};
-    pub use crate::node::api::cluster_query::{ClusterJob, Job, Parameters};
-    pub use crate::node::api::status_query::StatusQuery;
+    pub use crate::node::api::cluster_query::{Job, Parameters};
     pub use crate::node::model::status::Renderer;
 }
 
@@ -42,11 +42,11 @@ pub mod agent {
     };
 }
 
-/// The JSON responses of cluster-wide queries.
+/// The JSON responses of the admin API.
 pub mod api {
     pub use crate::cluster::api::{
         Envelope, Error, Identity, MissingNode, MissingReason, Text, access, history, management,
-        problems, traffic,
+        problems, revocations, status, traffic,
     };
 }
 
@@ -204,19 +204,18 @@ pub mod server {
     pub use crate::routing::routes::RouteChange;
 }
 
-/// The results of the status queries to a single node.
+/// The pages and the metrics that the shell renders.
 pub mod status {
-    pub use crate::node::model::status::entries::{
-        AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry, TunnelEntry,
-        TunnelHealth,
-    };
     pub use crate::node::model::status::report::{
-        AdminPage, ControlPlaneMetrics, HealthMetrics, Receipt, Render, StatusReport,
+        AdminPage, ControlPlaneMetrics, HealthMetrics, Render,
     };
-    pub use crate::node::model::status::{
-        GossipStatus, Listing, Metrics, NodeStatus, Paging, Query,
-    };
+    pub use crate::node::model::status::{GossipStatus, Metrics, NodeStatus};
     pub use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
+}
+
+/// The handling of untrusted text.
+pub mod text {
+    pub use crate::basics::escape::needs_escaping;
 }
 
 /// The memory budget of a process.
@@ -256,9 +255,7 @@ pub mod revocations {
     pub use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
     pub use crate::access::auth::jwt::contains_jwt;
     pub use crate::access::auth::revocation::PERMANENT_SECONDS;
-    pub use crate::node::control_plane::revocations::list::{
-        CAPACITY_WARNING_THRESHOLD, REVOCATIONS_MAX,
-    };
+    pub use crate::node::control_plane::revocations::list::REVOCATIONS_MAX;
 }
 
 /// Replicated records.

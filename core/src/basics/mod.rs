@@ -6,6 +6,7 @@ pub(crate) mod address;
 pub(crate) mod backlog;
 pub(crate) mod backoff;
 pub(crate) mod counters;
+pub(crate) mod escape;
 pub(crate) mod fault;
 pub mod id;
 pub mod limits;

@@ -85,8 +85,8 @@
 //! clients of Pico's own driver, so [`NodeConfig`] has no documented fields for them. To use them
 //! on another async runtime, implement `Platform` of the `pico-shell` crate.
 //!
-//! That crate also renders the dashboard, `/metrics` and the lists of nodes, endpoints and tunnels.
-//! These routes return 404 unless you call `pico_shell::config::enable_admin_pages`.
+//! That crate also renders the dashboard, `/metrics` and `/openapi.json`. These routes return 404
+//! unless you call `pico_shell::config::enable_admin_pages`.
 //!
 //! # Example
 //!

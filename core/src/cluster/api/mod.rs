@@ -1,13 +1,15 @@
-//! The JSON responses of the cluster-wide queries, which nodes write and the command line reads.
+//! The JSON responses of the admin API, which nodes write and the command line reads.
 //!
 //! `spec/openapi.json` describes the fields. The reader can be older or newer than the node, so
-//! missing fields have defaults, unknown fields are ignored, and enumerations accept new values.
+//! new fields have defaults, unknown fields are ignored, and enumerations accept new values.
 #![allow(missing_docs, reason = "the OpenAPI description documents the fields")]
 
 pub mod access;
 pub mod history;
 pub mod management;
 pub mod problems;
+pub mod revocations;
+pub mod status;
 pub mod traffic;
 
 use crate::basics::prelude::*;

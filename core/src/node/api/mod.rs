@@ -8,5 +8,4 @@ pub(crate) mod domains;
 pub(crate) mod management;
 pub(super) mod node_view;
 pub(crate) mod problems;
-pub(crate) mod status_query;
 pub(super) mod traffic;

@@ -9,10 +9,9 @@ use crate::basics::reason::Reason;
 use crate::node::api::admin::queries::{Action, Input};
 use crate::node::api::admin::{Operation, Request, Response};
 use crate::node::api::cluster_query::response::MissingNodes;
-use crate::node::api::cluster_query::{Context, Job};
+use crate::node::api::cluster_query::{Answer, Context, Job};
 use crate::node::api::node_view::{ClusterView, NodeView};
 use crate::node::message::ToWorker;
-use crate::node::model::status::Query;
 
 impl ControlPlane {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
@@ -20,7 +19,9 @@ impl ControlPlane {
             return self.io.respond(request.id, Response::Error(Reason::Unauthenticated));
         }
         match &request.operation {
-            Operation::Query(job @ Job::Status(_), Some(node)) if *node != self.config.node_id => {
+            Operation::Query(job, Some(node))
+                if !job.is_cluster_wide() && *node != self.config.node_id =>
+            {
                 let now = self.io.now();
                 let target = job.peer_request_target();
                 let sent = self.membership.forward_status_query(now, request.id, node, target);
@@ -47,20 +48,6 @@ impl ControlPlane {
         }
     }
 
-    /// Responds to a query to this node alone. A list of the cluster's state warns if it may be
-    /// outdated.
-    fn send_report(&mut self, request: &Request, mut response: Response) {
-        if let Some(Job::Status(status)) = request.job()
-            && matches!(
-                status.query,
-                Query::Endpoints(_) | Query::Endpoint(_) | Query::Revocations(_)
-            )
-        {
-            response = response.with_warnings(self.cluster_view().read_warnings(&request.caller));
-        }
-        self.io.respond(request.id, response);
-    }
-
     pub(super) fn send_to_queries(&mut self, input: Input) {
         self.queries.handle(self.io.now(), input);
         self.pump_queries();
@@ -80,17 +67,21 @@ impl ControlPlane {
                     let purpose = Purpose::QueryPart(query, node, target);
                     self.membership.send_request(&mut self.io, purpose, addr, deadline);
                 }
-                Action::Finish(request, job, missing) => {
-                    let json =
-                        job.query.finish(&self.view(), &self.query_context(&request), &missing);
-                    self.io.respond(request.id, json.into());
-                }
-                Action::Report(request, response) => self.send_report(&request, response),
-                Action::Revoke(request, edit) => {
-                    self.edit_revocations(&request, edit);
-                }
+                Action::Finish(request, job, missing) => self.finish_query(&request, job, missing),
                 Action::Respond(id, response) => self.io.respond(id, response),
             }
+        }
+    }
+
+    fn finish_query(&mut self, request: &Arc<Request>, job: Job, missing: MissingNodes) {
+        let answer = job.finish(&self.view(), &self.query_context(request), missing);
+        match answer {
+            Answer::Response(response) => self.io.respond(request.id, response),
+            Answer::Metrics(mut metrics, counters) => {
+                metrics.tally = self.queries.sum_counters(counters);
+                self.io.respond(request.id, Response::Metrics(metrics));
+            }
+            Answer::Edit(edit) => self.edit_revocations(request, edit),
         }
     }
 

@@ -195,7 +195,7 @@ impl ControlPlane {
             // A missing node may still have the revocation, or may have received it meanwhile.
             Err(response) if is_removal => {
                 let warnings = self.cluster_view().missing_node_warnings(&request.caller);
-                self.io.respond(request.id, response.with_warnings(warnings));
+                self.io.respond(request.id, response.with_warnings(&warnings));
             }
             Err(response) => self.io.respond(request.id, response),
         }

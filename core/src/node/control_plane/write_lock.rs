@@ -203,16 +203,15 @@ mod tests {
     use crate::basics::id::{ConnIds, Side};
     use crate::node::api::admin::{Caller, Operation};
     use crate::node::api::cluster_query::Job;
-    use crate::node::api::status_query::StatusQuery;
+    use crate::node::api::cluster_query::members::GossipQuery;
     use crate::node::control_plane::test_kit::address;
-    use crate::node::model::status::Query;
 
     const NOW: Instant = Instant::ZERO;
 
     /// Returns the lock of `node` in a cluster of the nodes 1 and 2, with a change that waits for it.
     fn contender(node: u8) -> (WriteLock, Members) {
         let mut lock = WriteLock::new(InstanceId(node.into()));
-        let job = Job::Status(Box::new(StatusQuery::new(Query::Gossip)));
+        let job = Job::new(GossipQuery);
         let mut change = Request::new(Caller::Anonymous, Operation::Query(job, None));
         change.deadline = NOW + TIMEOUT * 3;
         lock.enqueue(NOW, Arc::new(change));

@@ -18,10 +18,7 @@ use crate::node::connections::connection::Role;
 use crate::node::message::ToControlPlane;
 use crate::node::model::counters::{Counters, Relayed, Requests};
 use crate::node::model::counts::Counts;
-use crate::node::model::status::report::StatusReport;
 use crate::proxy::local_response::{self, Reply};
-use crate::routing::Protocol;
-use core::net::Ipv4Addr;
 
 /// The numbers that drivers and tests read.
 impl Worker {
@@ -96,33 +93,9 @@ impl Worker {
         }
     }
 
-    pub(super) fn finish_admin_request(&mut self, ask: QueryId, mut response: Response) {
+    pub(super) fn finish_admin_request(&mut self, ask: QueryId, response: Response) {
         let Some(open) = self.admin_requests.close(ask) else { return };
-        if let Some(report) = response.report_mut() {
-            self.add_fixed_ports(report, open.tenant.is_some());
-        }
-        self.deliver_reply(
-            open.origin,
-            self.io.config.renderer.render_response(&self.io.config.node_id, &response),
-        );
-    }
-
-    /// Adds the node's fixed ports to the reports that list them.
-    fn add_fixed_ports(&self, report: &mut StatusReport, is_for_tenant: bool) {
-        for (mut address, id) in self.io.config.fixed_ports.iter().cloned() {
-            if is_for_tenant {
-                // A port can be bound to an internal address.
-                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
-            }
-            if let StatusReport::Metrics(_, metrics, _) = report {
-                metrics.fixed_ports.push((address, id));
-            } else if let StatusReport::Endpoint(detail) = report
-                && detail.summary.endpoint.protocol == Protocol::Tcp
-                && detail.summary.endpoint.id == id
-            {
-                detail.fixed_ports.push(address);
-            }
-        }
+        self.deliver_reply(open.origin, self.io.config.renderer.render_response(response));
     }
 
     pub(super) fn deliver_reply(&mut self, (conn, serial): RequestOrigin, reply: Reply) {

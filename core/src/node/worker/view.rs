@@ -14,11 +14,10 @@ use crate::basics::prelude::*;
 use crate::basics::varint::to_u64;
 use crate::interface::host::Port;
 use crate::interface::limit_hits::LimitHits;
-use crate::node::api::cluster_query::WorkerView;
+use crate::node::api::cluster_query::{TunnelPage, WorkerView};
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::model::counters::{Counters, LinkState};
-use crate::node::model::status::report::WorkerData;
-use crate::node::model::status::{Paging, Query};
+use crate::node::model::status::Paging;
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 
 /// Read-only access to the parts that status queries cover.
@@ -34,19 +33,27 @@ pub(super) struct View<'a> {
 }
 
 impl WorkerView for View<'_> {
-    fn status_part(&self, query: &Query, tenant: TenantFilter<'_>) -> (WorkerId, WorkerData) {
-        let part = match query {
-            Query::Metrics => WorkerData::Counters(Box::new(self.counters())),
-            Query::Nodes(_) => WorkerData::Links(self.link_states()),
-            Query::Tunnels(paging) => self.tunnel_rows(paging, tenant),
-            Query::Revoke(revocation) => {
-                WorkerData::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
-            }
-            Query::Endpoints(_) | Query::Endpoint(_) | Query::Gossip | Query::Revocations(_) => {
-                WorkerData::Nothing
-            }
+    fn id(&self) -> WorkerId {
+        self.io.id
+    }
+
+    fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
+        self.links.states(self.conns, self.router.avoided_nodes(self.io.now()))
+    }
+
+    fn tunnel_page(&self, paging: &Paging, tenant: TenantFilter<'_>) -> TunnelPage {
+        let worker = self.io.id;
+        let rows = |cursor| {
+            let behind = self.tunnels.after(worker, cursor);
+            behind.filter(|(key, _)| tenant.includes(&key.id)).filter_map(|(key, conn)| {
+                let agent = self.conns.agent(conn)?;
+                let row = agent.status_row(worker, conn.number(), self.io.now())?;
+                Some(((key.clone(), worker, conn.number()), row))
+            })
         };
-        (self.io.id, part)
+        let total = if tenant.is_all() { self.tunnels.serving_count() } else { rows(None).count() };
+        let page = rows(paging.after.as_deref()).take(paging.limit.saturating_add(1));
+        TunnelPage { rows: page.collect(), total }
     }
 
     fn counters(&self) -> Counters {
@@ -100,6 +107,15 @@ impl WorkerView for View<'_> {
         old.map(|(endpoint, _, _)| endpoint).take(most).collect()
     }
 
+    fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
+        if revocation.of != Revoked::Tunnels {
+            let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
+            return tunnels.filter(|agent| agent.is_serving()).count();
+        }
+        let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
+        keys.iter().flatten().map(|key| self.router.local_tunnel_count(key)).sum()
+    }
+
     fn affected_issuers(&self, revocation: &Revocation) -> BTreeSet<TokenName> {
         let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
         let credentials = tunnels.filter_map(AgentConnection::credentials);
@@ -110,34 +126,5 @@ impl WorkerView for View<'_> {
 impl View<'_> {
     fn serving_agents(&self) -> impl Iterator<Item = &AgentConnection> {
         self.tunnels.serving().filter_map(|(_, conn)| self.conns.agent(conn))
-    }
-
-    fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
-        self.links.states(self.conns, self.router.avoided_nodes(self.io.now()))
-    }
-
-    /// Returns the number of serving tunnels that `revocation` closes.
-    fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
-        if revocation.of != Revoked::Tunnels {
-            let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
-            return tunnels.filter(|agent| agent.is_serving()).count();
-        }
-        let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
-        keys.iter().flatten().map(|key| self.router.local_tunnel_count(key)).sum()
-    }
-
-    /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
-    /// after the page cursor.
-    fn tunnel_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
-        let now = self.io.now();
-        let row = |conn| self.conns.agent(conn)?.status_row((self.io.id, conn.number()), now);
-        let rows = |cursor| {
-            let behind = self.tunnels.after(self.io.id, cursor);
-            let selected = behind.filter(|(key, _)| tenant.includes(&key.id));
-            selected.map(|(_, conn)| conn).filter_map(row)
-        };
-        let total = if tenant.is_all() { self.tunnels.serving_count() } else { rows(None).count() };
-        let page = rows(paging.after.as_deref()).take(paging.limit.saturating_add(1));
-        WorkerData::Tunnels(page.collect(), total)
     }
 }

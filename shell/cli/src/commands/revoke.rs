@@ -7,9 +7,11 @@ use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use http::Method;
+use pico_core::internal::api::revocations::{
+    Propagation, RemovalReceipt, Revocation, RevocationReceipt,
+};
+use pico_core::internal::api::status::Endpoint;
 use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT_SECONDS, contains_jwt};
-use pico_io::admin::json::{Endpoint, Revocation};
-use pico_io::admin::receipt::{Propagation, RemovalReceipt, RevocationReceipt};
 use pico_io::auth::{self, Claims, token};
 use pico_io::config::{Refusal, parse_long_duration};
 use pico_io::folder::target::percent_encode;

@@ -21,13 +21,9 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 use std::fmt::Result;
 
-/// Encodes `metrics` in the given exposition format.
-pub(super) fn write(
-    metrics: &Metrics,
-    control_plane: &ControlPlaneMetrics,
-    format: Format,
-) -> RenderedPage {
-    encode(MetricsCollector(metrics.clone(), control_plane.clone()), format)
+/// Encodes `metrics` in the format that the client accepts.
+pub(super) fn write(metrics: &Metrics) -> RenderedPage {
+    encode(MetricsCollector(metrics.clone()), metrics.format)
 }
 
 /// Encodes the metrics of `collector` in the given exposition format.
@@ -49,7 +45,7 @@ const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct MetricsCollector(Metrics, ControlPlaneMetrics);
+struct MetricsCollector(Metrics);
 
 impl Collector for MetricsCollector {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
@@ -58,7 +54,7 @@ impl Collector for MetricsCollector {
         self.encode_requests(&mut page)?;
         self.encode_connections(&mut page)?;
         self.encode_calls(&mut page)?;
-        let control_plane = &self.1;
+        let control_plane = &self.0.control_plane;
         page.memory("pico_memory", &control_plane.memory)?;
         encode_health(&mut page, &control_plane.health)?;
         encode_revocations(&mut page, control_plane)?;
@@ -146,7 +142,7 @@ impl MetricsCollector {
             seconds since the Unix epoch.";
         let name = "pico_certificate_renew_by";
         let mut overdue = page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-        for (port, at) in &self.1.renew_by {
+        for (port, at) in &self.0.control_plane.renew_by {
             overdue.encode_family(&[("port", *port)])?.encode_gauge(at)?;
         }
         let help = "Files that failed to reload. The log says what remains in effect.";

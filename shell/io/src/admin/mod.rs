@@ -1,19 +1,16 @@
-//! Renders the responses of the admin port: the dashboard, the JSON status API and the metrics.
+//! Renders the responses of the admin port: the dashboard, the API description and the metrics.
 
-pub mod json;
 pub(crate) mod metrics;
 mod page;
-pub mod receipt;
 
 pub use page::{BASE_STYLE, DOM_SCRIPT, FORMAT_SCRIPT};
 
 use bytes::Bytes;
 use pico_core::internal::admin::Renderer;
-use pico_core::internal::status::RenderedPage;
-use pico_core::internal::status::{AdminPage, StatusReport};
+use pico_core::internal::status::{AdminPage, RenderedPage};
 use pico_core::node::NodeConfig;
 
-/// Makes a node's admin port serve the dashboard, the metrics and all status routes.
+/// Makes a node's admin port serve the dashboard, the metrics and the API description.
 ///
 /// Call this function if you run the state machines of [`pico_core::node`] with your own driver.
 pub fn enable_admin_pages(config: &mut NodeConfig) {
@@ -36,10 +33,7 @@ pub fn render(page: AdminPage<'_>) -> RenderedPage {
         AdminPage::OpenApi => {
             RenderedPage { kind: "application/json", bytes: static_bytes(OPENAPI_JSON) }
         }
-        AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
-            metrics::write(metrics, control_plane, *format)
-        }
-        AdminPage::Report(node, report) => json::write(node, report),
+        AdminPage::Metrics(values) => metrics::write(values),
     }
 }
 

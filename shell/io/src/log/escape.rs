@@ -1,6 +1,7 @@
 //! Escapes text before it is written, so that text from a token or a peer cannot control a
 //! terminal, forge a line, or reorder the text around it.
 
+use pico_core::internal::text::needs_escaping;
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 use tracing_subscriber::field::RecordFields;
@@ -34,16 +35,6 @@ fn escape_except<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
         }
     }
     escaped.into()
-}
-
-/// Returns whether `c` is a C0 or C1 control, DEL, a line or paragraph separator, or has the
-/// Unicode property `Bidi_Control`.
-fn needs_escaping(c: char) -> bool {
-    c.is_control()
-        || matches!(
-            c,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        )
 }
 
 /// Formats the message and the fields of a text log line, and escapes them. The finished line

@@ -3,11 +3,9 @@
 
 use crate::choices::Choices;
 use pico_core::Reason;
-use pico_core::internal::admin::{Caller, Job, Operation, Request, Response, StatusQuery};
+use pico_core::internal::admin::{Caller, Request, Response, parse_operation};
 use pico_core::internal::server::ToWorker;
-use pico_core::internal::status::GossipStatus;
-use pico_core::internal::status::StatusReport;
-use pico_core::internal::status::{Format, Listing, Metrics, NodeStatus, Paging, Query};
+use pico_core::internal::status::{ControlPlaneMetrics, Format, GossipStatus, Metrics, NodeStatus};
 use pico_core::node::Worker as Machine;
 use pico_core::{Instant, Seed, gossip};
 use std::sync::Arc;
@@ -38,7 +36,6 @@ pub(super) fn draw_reply(choices: &mut Choices) -> Said {
 
 /// Builds the control plane's message about `request`.
 pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
-    let report = |report| Response::Report(Box::new(report));
     let response = match said {
         Said::Gather => return ToWorker::Query(1, Arc::clone(request)),
         Said::Metrics(silent) => {
@@ -50,15 +47,17 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
                 endpoints_here: 1,
                 gossip: gossip_status(),
             };
-            let metrics = Metrics { about, tally: counters, workers: 4, silent, numbers };
-            report(StatusReport::Metrics(Box::new(metrics), Box::default(), Format::Prometheus))
+            Response::Metrics(Box::new(Metrics {
+                about,
+                tally: counters,
+                workers: 4,
+                silent,
+                numbers,
+                control_plane: ControlPlaneMetrics::default(),
+                format: Format::Prometheus,
+            }))
         }
-        Said::Tunnels => report(StatusReport::Tunnels(Listing {
-            total: 0,
-            items: Vec::new(),
-            next: None,
-            silent: 0,
-        })),
+        Said::Tunnels => Response::Json(200, "{\"total\": 0, \"tunnels\": []}\n".into()),
         Said::Other => Response::Json(404, "{}\n".into()),
         Said::Refused => Response::Error(Reason::UnknownNode),
     };
@@ -67,16 +66,15 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
 
 /// Builds the request for the worker's part of a query that another worker has received.
 pub(super) fn inquiry(which: usize, serial: u64) -> ToWorker {
-    let after = Some("a:0:1".to_owned());
-    let queries = [
-        Query::Metrics,
-        Query::Nodes(Paging::default()),
-        Query::Tunnels(Paging::default()),
-        Query::Tunnels(Paging { after, limit: 1 }),
-        Query::Gossip,
+    let targets = [
+        "/metrics",
+        "/status/nodes",
+        "/status/tunnels",
+        "/status/tunnels?after=a:0:1&limit=1",
+        "/status/gossip",
     ];
-    let job = Job::Status(Box::new(StatusQuery::new(queries[which % queries.len()].clone())));
-    ToWorker::Query(serial, Arc::new(Request::new(Caller::Peer, Operation::Query(job, None))))
+    let operation = parse_operation(targets[which % targets.len()]).expect("a valid query");
+    ToWorker::Query(serial, Arc::new(Request::new(Caller::Peer, operation)))
 }
 
 /// Checks that the worker's metrics match its actual request, call and connection counts.

@@ -5,10 +5,11 @@
 //! [`OpenRequests`] for the control plane, which runs it with [`queries::Queries`] or makes a
 //! change.
 
+pub(in crate::node) mod json;
 mod open_requests;
 pub(in crate::node) mod queries;
 mod request;
-pub(in crate::node) mod routes;
+pub(crate) mod routes;
 mod scopes;
 mod tenant_rates;
 

@@ -6,11 +6,10 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::api::management::Warnings;
-use crate::node::api::cluster_query::Job;
+use crate::node::api::cluster_query::revocations::RevokeQuery;
 use crate::node::model::fair_shares::FairShares;
+use crate::node::model::status::Renderer;
 use crate::node::model::status::report::AdminPage;
-use crate::node::model::status::{Query, Renderer};
 use crate::proxy::local_response::{self, Reply};
 
 /// The connections that wait for a [`Response`], each with its timeout.
@@ -28,7 +27,7 @@ pub(in crate::node) type RequestOrigin = (ConnId, Option<u64>);
 #[derive(Debug)]
 pub(in crate::node) struct OpenRequest {
     pub(in crate::node) origin: RequestOrigin,
-    pub(in crate::node) tenant: Option<String>,
+    tenant: Option<String>,
     deadline: Instant,
 }
 
@@ -50,8 +49,8 @@ impl OpenRequests {
             return Err(Reason::Overloaded);
         }
         // Changes wait for the disk, which can take as long as another node.
-        let is_local = matches!(&request.operation, Operation::Query(Job::Status(status), None)
-            if !matches!(status.query, Query::Revoke(_)));
+        let is_local = matches!(&request.operation, Operation::Query(job, None)
+            if !job.is_cluster_wide() && job.query::<RevokeQuery>().is_none());
         let wait = if is_local { limits.status_timeout } else { limits.status_remote_timeout };
         self.last_id += 1;
         request.id = (worker, QueryId(self.last_id));
@@ -80,28 +79,15 @@ impl OpenRequests {
 }
 
 impl Renderer {
-    /// Converts a response of the node with the name `node` to HTTP.
-    pub(in crate::node) fn render_response(self, node: &str, response: &Response) -> Reply {
+    /// Converts a response to HTTP.
+    pub(in crate::node) fn render_response(self, response: Response) -> Reply {
         match response {
-            Response::Json(status, json) => local_response::json(*status, json),
-            Response::Http(reply) => (**reply).clone(),
-            Response::Report(report) => self.render_page(AdminPage::Report(node, report)),
-            Response::Error(reason) => local_response::error_response(*reason, ""),
-            Response::Uncertain(response, warnings) => {
-                with_warnings(self.render_response(node, response), warnings)
-            }
+            Response::Json(status, json) => local_response::json(status, &json),
+            Response::Http(reply) => *reply,
+            Response::Metrics(metrics) => self.render_page(AdminPage::Metrics(&metrics)),
+            Response::Error(reason) => local_response::error_response(reason, ""),
         }
     }
-}
-
-/// Adds the fields of `warnings` to the end of a JSON object that has other fields. Parsing the
-/// object instead would reorder those fields, and undo the renderer's escapes.
-fn with_warnings(reply: Reply, warnings: &Warnings) -> Reply {
-    let fields = serde_json::to_vec_pretty(warnings).expect("strings can be serialized");
-    let Some(start) = reply.1.trim_ascii_end().strip_suffix(b"}") else { return reply };
-    let end = fields.strip_prefix(b"{").unwrap_or_default();
-    let json = [start.trim_ascii_end(), b",", end, b"\n"].concat();
-    local_response::json(reply.0.status.as_u16(), &json)
 }
 
 /// The maximum number of open requests per worker. Operators need few.

@@ -9,11 +9,11 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::MissingReason;
 use crate::cluster::gossip::State;
-use crate::node::api::admin::Edit;
+use crate::node::api::cluster_query::metrics::WorkerCounters;
 use crate::node::api::cluster_query::response::MissingNodes;
-use crate::node::api::cluster_query::{ClusterJob, Job, QueryError};
-use crate::node::api::status_query::WorkerCounters;
+use crate::node::api::cluster_query::{Job, QueryError};
 use crate::node::model::config::NodeConfig;
+use crate::node::model::counters::Counters;
 
 /// The queries in progress on a node.
 #[derive(Debug)]
@@ -22,6 +22,8 @@ pub(in crate::node) struct Queries {
     last_id: u64,
     /// The number of requests to other nodes that are in flight.
     peer_requests_in_flight: usize,
+    /// The counters that each worker last reported. They stand in for a worker that does not reply,
+    /// so that no counter ever decreases.
     worker_counters: WorkerCounters,
     workers: u16,
     config: Arc<NodeConfig>,
@@ -59,12 +61,8 @@ pub(in crate::node) enum Action {
         target: String,
         deadline: Instant,
     },
-    /// Build and send the response to a cluster-wide query.
-    Finish(Arc<Request>, ClusterJob, MissingNodes),
-    /// Send the response to a query to this node alone.
-    Report(Arc<Request>, Response),
-    /// Apply a revocation whose effect the workers have reported.
-    Revoke(Arc<Request>, Edit),
+    /// Turn the merged parts into the result.
+    Finish(Arc<Request>, Job, MissingNodes),
     Respond(RequestId, Response),
 }
 
@@ -97,11 +95,17 @@ impl Queries {
             open: BTreeMap::new(),
             last_id: 0,
             peer_requests_in_flight: 0,
-            worker_counters: WorkerCounters::new(),
+            worker_counters: WorkerCounters::default(),
             workers,
             config,
             actions: VecDeque::new(),
         }
+    }
+
+    /// Stores the counters of the workers that have replied, and returns the sum for all workers.
+    pub(in crate::node) fn sum_counters(&mut self, replied: WorkerCounters) -> Counters {
+        self.worker_counters.update(replied);
+        self.worker_counters.sum()
     }
 
     fn start(
@@ -127,7 +131,7 @@ impl Queries {
         self.last_id += 1;
         let id = self.last_id;
         let limits = &self.config.limits;
-        let workers = if is_local && job.queries_workers() { self.workers } else { 0 };
+        let workers = if is_local && job.queries_workers { self.workers } else { 0 };
         let ask = |worker| Action::QueryWorker(WorkerId(worker), id, Arc::clone(&request));
         self.actions.extend((0..workers).map(ask));
         let local = LocalProgress::Workers(job.clone(), workers, now + limits.status_timeout);
@@ -210,16 +214,7 @@ impl Queries {
         missing.extend(awaited_nodes.into_keys().map(|node| (node, MissingReason::Timeout)));
         missing
             .extend(queued_nodes.into_iter().map(|(node, ..)| (node, MissingReason::Overloaded)));
-        self.actions.push_back(match job {
-            Job::Cluster(job) => Action::Finish(request, job, missing),
-            Job::Status(status) if let Some(edit) = status.revocation_edit() => {
-                Action::Revoke(request, edit)
-            }
-            Job::Status(status) => {
-                let response = status.finish(&mut self.worker_counters, self.config.build_info);
-                Action::Report(request, response)
-            }
-        });
+        self.actions.push_back(Action::Finish(request, job, missing));
     }
 }
 
@@ -229,13 +224,13 @@ impl Query {
         let Some(instance) = self.awaited_nodes.remove(&node) else {
             return debug_assert!(false, "{node} was not asked");
         };
-        let absence = match (result, &mut self.job) {
-            (Ok((200, json)), Job::Cluster(job)) => job.query.merge_json(instance, &json).err(),
-            (Ok((400 | 404, _)), _) => Some(MissingReason::Unsupported),
-            (Ok((503, _)), _) => Some(MissingReason::Overloaded),
-            (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(MissingReason::Timeout),
-            (Ok(_), _) => Some(MissingReason::Failed),
-            (Err(_), _) => Some(MissingReason::Unreachable),
+        let absence = match result {
+            Ok((200, json)) => self.job.merge_json(instance, &json).err(),
+            Ok((400 | 404, _)) => Some(MissingReason::Unsupported),
+            Ok((503, _)) => Some(MissingReason::Overloaded),
+            Ok((504, _)) | Err(Reason::NodeTimeout) => Some(MissingReason::Timeout),
+            Ok(_) => Some(MissingReason::Failed),
+            Err(_) => Some(MissingReason::Unreachable),
         };
         if let Some(absence) = absence {
             self.missing_nodes.insert(node, absence);
@@ -313,8 +308,8 @@ mod tests {
     use super::*;
     use crate::cluster::gossip::{NodeId, Settings};
     use crate::node::api::admin::Caller;
-    use crate::node::api::status_query::StatusQuery;
-    use crate::node::model::status;
+    use crate::node::api::cluster_query::metrics::MetricsQuery;
+    use crate::node::model::status::Format;
 
     #[test]
     fn query_continues_without_a_worker_that_does_not_reply_in_time() {
@@ -323,7 +318,7 @@ mod tests {
             NodeConfig::new(Settings::new(NodeId::parse(b"a").unwrap(), InstanceId(1), address, 1));
         let timeout = Instant::ZERO + config.limits.status_timeout;
         let mut queries = Queries::new(2, Arc::new(config));
-        let job = Job::Status(Box::new(StatusQuery::new(status::Query::Metrics)));
+        let job = Job::new(MetricsQuery(Format::Prometheus));
         let mut request = Request::new(Caller::Anonymous, Operation::Query(job.clone(), None));
         request.deadline = timeout + Duration::from_secs(10);
         queries.handle(

@@ -1,5 +1,6 @@
 //! The requests that a worker passes to the control plane, and their responses.
 
+use super::json;
 use crate::access::auth::principal::Principal;
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::id::{QueryId, WorkerId};
@@ -9,10 +10,11 @@ use crate::basics::time::Instant;
 use crate::cluster::api::management::Warnings;
 use crate::cluster::management::Registry;
 use crate::node::api::cluster_query::Job;
+use crate::node::api::cluster_query::metrics::MetricsQuery;
 use crate::node::api::management::Command;
-use crate::node::model::status::Query;
-use crate::node::model::status::report::StatusReport;
-use crate::proxy::local_response::Reply;
+use crate::node::model::status::Metrics;
+use crate::proxy::local_response::{self, Reply};
+use serde::Serialize;
 
 /// Identifies a request by the worker that received it and that worker's ID for it.
 pub type RequestId = (WorkerId, QueryId);
@@ -60,7 +62,7 @@ pub enum Operation {
 
 impl Operation {
     pub(in crate::node) fn is_metrics(&self) -> bool {
-        matches!(self, Self::Query(Job::Status(status), _) if status.query == Query::Metrics)
+        matches!(self, Self::Query(job, _) if job.query::<MetricsQuery>().is_some())
     }
 }
 
@@ -71,12 +73,10 @@ pub enum Response {
     Json(u16, Bytes),
     /// A response with headers of its own.
     Http(Box<Reply>),
-    /// A result that the worker renders.
-    Report(Box<StatusReport>),
+    /// The metrics, which the worker renders.
+    Metrics(Box<Metrics>),
     /// The standard error response for this reason.
     Error(Reason),
-    /// Another response, whose JSON object gets these warnings.
-    Uncertain(Box<Self>, Warnings),
 }
 
 impl Caller {
@@ -121,18 +121,27 @@ impl Request {
 }
 
 impl Response {
-    /// Adds warnings to the response's JSON object.
-    pub(in crate::node) fn with_warnings(self, warnings: Warnings) -> Self {
-        if warnings.codes.is_empty() { self } else { Self::Uncertain(Box::new(self), warnings) }
+    /// Creates a response from a value that serializes as a JSON object.
+    pub(in crate::node) fn json(status: u16, fields: &impl Serialize) -> Self {
+        match json::encode(fields) {
+            Some(body) => Self::Json(status, body),
+            None => Self::Error(Reason::Internal),
+        }
     }
 
-    /// Returns the result that the worker renders, if there is one.
-    pub(in crate::node) fn report_mut(&mut self) -> Option<&mut StatusReport> {
-        match self {
-            Self::Report(report) => Some(report),
-            Self::Uncertain(response, _) => response.report_mut(),
-            Self::Json(..) | Self::Http(_) | Self::Error(_) => None,
+    /// Adds warnings to the response's JSON object.
+    pub(in crate::node) fn with_warnings(self, warnings: &Warnings) -> Self {
+        if warnings.codes.is_empty() {
+            return self;
         }
+        let (status, fields) = match self {
+            Self::Json(status, fields) => (status, fields),
+            Self::Error(reason) => {
+                (reason.codes().status, local_response::error_response(reason, "").1.freeze())
+            }
+            Self::Http(_) | Self::Metrics(_) => return self,
+        };
+        Self::Json(status, json::join(&fields, &json::encode(warnings).unwrap_or_default()))
     }
 }
 

@@ -9,11 +9,15 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::parse_certificate_name;
-use crate::cluster::gossip::NodeId;
 use crate::node::api::admin::Edit;
 use crate::node::api::audience::ExplainQuery;
+use crate::node::api::cluster_query::endpoints::{EndpointQuery, EndpointsQuery};
+use crate::node::api::cluster_query::members::{GossipQuery, NodesQuery};
+use crate::node::api::cluster_query::metrics::MetricsQuery;
+use crate::node::api::cluster_query::revocations::{RevocationsQuery, RevokeQuery};
+use crate::node::api::cluster_query::tunnels::TunnelsQuery;
 use crate::node::api::cluster_query::{
-    ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
+    Job, PART_PREFIX, Parameters, Query, QueryError, certificates, history, overview,
     percent_decoded,
 };
 use crate::node::api::management::{
@@ -21,15 +25,15 @@ use crate::node::api::management::{
     recovery, restore, rules, tenants, usage,
 };
 use crate::node::api::problems::Problems;
-use crate::node::api::status_query::StatusQuery;
 use crate::node::api::traffic;
 use crate::node::model::status::report::AdminPage;
-use crate::node::model::status::{Paging, Query, parse_tunnel_cursor};
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::exposition::negotiate_format;
 use crate::proxy::local_response::{self, Reply};
 use crate::routing::EndpointId;
 use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 /// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and
 /// `{}` matches one segment. Tenants can use only the routes that `scopes.rs` lists.
@@ -41,31 +45,29 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/health", |_| Ok(Route::Health)),
     ("GET", "/ready", |to| Ok(readiness_route(to))),
     ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
-    ("GET", "/metrics", |to| Ok(metrics_route(to))),
-    ("GET", "/status/nodes", |to| parse_list(to, Query::Nodes, is_node_id)),
-    ("GET", "/status/endpoints", |to| parse_list(to, Query::Endpoints, is_endpoint_id)),
-    ("GET", "/status/endpoints/*", |to| {
-        parse_status_query(to, |_| Ok(Query::Endpoint(to.wildcard_suffix.parse()?)))
+    ("GET", "/metrics", |to| Ok(query_route(MetricsQuery(negotiate_format(to.head))))),
+    ("GET", "/status/nodes", |to| node_query(to, NodesQuery::parse)),
+    ("GET", "/status/endpoints", |to| node_query(to, EndpointsQuery::parse)),
+    ("GET", "/status/endpoints/*", |to| node_query(to, |id, _| Ok(EndpointQuery(id.parse()?)))),
+    ("GET", "/status/tunnels", |to| node_query(to, TunnelsQuery::parse)),
+    ("GET", "/status/gossip", |to| node_query(to, |_, _| Ok(GossipQuery))),
+    ("GET", "/status/revocations", |to| node_query(to, RevocationsQuery::parse)),
+    ("GET", "/status/problems", |to| Ok(cluster_query(to, Problems::parse))),
+    ("GET", "/status/access", |to| Ok(cluster_query(to, ExplainQuery::parse))),
+    ("GET", "/status/cluster", |to| Ok(cluster_query(to, overview::Overview::parse))),
+    ("GET", "/status/certificates", |to| {
+        Ok(cluster_query(to, certificates::CertificatesQuery::parse))
     }),
-    ("GET", "/status/tunnels", |to| {
-        parse_list(to, Query::Tunnels, |key| parse_tunnel_cursor(key).is_some())
-    }),
-    ("GET", "/status/gossip", |to| parse_status_query(to, |_| Ok(Query::Gossip))),
-    ("GET", "/status/revocations", |to| parse_list(to, Query::Revocations, is_revocation_cursor)),
-    ("GET", "/status/problems", parse_cluster_query::<Problems>),
-    ("GET", "/status/access", parse_cluster_query::<ExplainQuery>),
-    ("GET", "/status/cluster", parse_cluster_query::<overview::Overview>),
-    ("GET", "/status/certificates", parse_cluster_query::<certificates::CertificatesQuery>),
-    ("GET", "/status/agents", parse_cluster_query::<history::AgentsQuery>),
-    ("GET", "/status/offline", parse_cluster_query::<history::OfflineQuery>),
-    ("GET", "/status/history", parse_cluster_query::<history::UnattributedQuery>),
-    ("GET", "/status/history/*", parse_cluster_query::<history::EndpointQuery>),
-    ("GET", "/status/traffic", parse_cluster_query::<traffic::SummaryQuery>),
-    ("GET", "/status/traffic/endpoints", parse_cluster_query::<traffic::ListQuery>),
-    ("GET", "/status/traffic/endpoints/*", parse_cluster_query::<traffic::DetailQuery>),
-    ("GET", "/status/clients", parse_cluster_query::<traffic::ClientsQuery>),
-    ("GET", "/status/failures", parse_cluster_query::<traffic::FailuresQuery>),
-    ("GET", "/status/requests/*", parse_cluster_query::<traffic::RequestTraceQuery>),
+    ("GET", "/status/agents", |to| Ok(cluster_query(to, history::AgentsQuery::parse))),
+    ("GET", "/status/offline", |to| Ok(cluster_query(to, history::OfflineQuery::parse))),
+    ("GET", "/status/history", |to| Ok(cluster_query(to, history::UnattributedQuery::parse))),
+    ("GET", "/status/history/*", |to| Ok(cluster_query(to, history::EndpointQuery::parse))),
+    ("GET", "/status/traffic", |to| Ok(cluster_query(to, traffic::SummaryQuery::parse))),
+    ("GET", "/status/traffic/endpoints", |to| Ok(cluster_query(to, traffic::ListQuery::parse))),
+    ("GET", "/status/traffic/endpoints/*", |to| Ok(cluster_query(to, traffic::DetailQuery::parse))),
+    ("GET", "/status/clients", |to| Ok(cluster_query(to, traffic::ClientsQuery::parse))),
+    ("GET", "/status/failures", |to| Ok(cluster_query(to, traffic::FailuresQuery::parse))),
+    ("GET", "/status/requests/*", |to| Ok(cluster_query(to, traffic::RequestTraceQuery::parse))),
     ("POST", "/certificates/renew", parse_renewal),
     ("POST", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
     ("DELETE", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
@@ -108,6 +110,11 @@ const ROUTES: &[(&str, &str, Parser)] = &[
 ];
 
 type Parser = fn(&RouteMatch<'_>) -> Result<Route, Reason>;
+
+/// Parses a query from the part of the path that `*` has matched, and takes its parameters.
+type QueryParser<Q> = fn(&str, &mut Parameters) -> Result<Q, QueryError>;
+/// A [`QueryParser`] of any type, so that the code around it is compiled only once.
+type JobParser<'a> = &'a dyn Fn(&str, &mut Parameters) -> Result<Job, QueryError>;
 
 /// How to respond to a request. The first three variants expose no node data, and need no token.
 #[derive(Debug)]
@@ -166,6 +173,12 @@ pub(in crate::node) fn route(
     let mut reply = local_response::error_response(Reason::MethodNotAllowed, "");
     reply.0.fields.set(b"allow", allowed.join(", ").as_bytes());
     Err(reply)
+}
+
+/// Returns what a GET request for `target` asks the control plane to do, if anything.
+pub fn parse_operation(target: &str) -> Option<Operation> {
+    let head = RequestHead::new(Method::GET, target.as_bytes(), Fields::new());
+    if let Ok(Route::Run(operation)) = route(&head, None) { Some(operation) } else { None }
 }
 
 /// Returns whether tenants may use the route of a request.
@@ -249,21 +262,54 @@ fn readiness_route(target: &RouteMatch<'_>) -> Route {
     Route::Ready { requires_peers }
 }
 
-#[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
-fn parse_cluster_query<Q: ClusterQuery>(target: &RouteMatch<'_>) -> Result<Route, Reason> {
-    Ok(
-        match ClusterJob::parse::<Q>(
-            target.path_and_query,
-            target.wildcard_suffix,
-            target.for_tenants,
-        ) {
-            Ok(operation) => Route::Run(operation),
-            Err(refusal) => {
-                let (status, json) = refusal.response();
-                Route::Refuse(local_response::json(status, &json))
-            }
-        },
-    )
+fn query_route(query: impl Query) -> Route {
+    Route::Run(Operation::Query(Job::new(query), None))
+}
+
+/// Parses a query that one node answers. The `node` parameter forwards it to another node.
+fn node_query<Q: Query>(target: &RouteMatch<'_>, parse: QueryParser<Q>) -> Result<Route, Reason> {
+    // No valid value needs encoding.
+    if target.query.contains(['%', '+']) {
+        return Err(Reason::InvalidQuery);
+    }
+    let parse: JobParser<'_> = &|rest, parameters| parse(rest, parameters).map(Job::new);
+    Ok(parse_query(target, target.wildcard_suffix, parse)?)
+}
+
+/// Parses a query that all nodes contribute to. The `node` parameter limits it to one node.
+fn cluster_query<Q>(target: &RouteMatch<'_>, parse: QueryParser<Q>) -> Route
+where
+    Q: Query<Part: Serialize + DeserializeOwned>,
+{
+    parse_cluster_query(target, &|rest, parameters| parse(rest, parameters).map(Job::cluster_wide))
+}
+
+fn parse_cluster_query(target: &RouteMatch<'_>, parse: JobParser<'_>) -> Route {
+    // The target is sent on to other nodes.
+    let result = if !target.path_and_query.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Err(QueryError::new(Reason::InvalidQuery, "the query must be percent-encoded"))
+    } else if let Some(rest) = percent_decoded(target.wildcard_suffix) {
+        parse_query(target, &rest, parse)
+    } else {
+        Err(Reason::InvalidQuery.into())
+    };
+    result.unwrap_or_else(|error| {
+        let (status, json) = error.response();
+        Route::Refuse(local_response::json(status, &json))
+    })
+}
+
+fn parse_query(
+    target: &RouteMatch<'_>,
+    rest: &str,
+    parse: JobParser<'_>,
+) -> Result<Route, QueryError> {
+    let mut parameters = Parameters::from_query(target.query)?;
+    let job = parse(rest, &mut parameters)?;
+    let node = parameters.take_node()?;
+    let tenant = parameters.take_tenant(target.for_tenants)?;
+    parameters.reject_unknown()?;
+    Ok(Route::Run(Operation::Query(job.with_target(target.path_and_query, tenant), node)))
 }
 
 fn parse_management(target: &RouteMatch<'_>, handler: Handler) -> Result<Route, Reason> {
@@ -286,60 +332,6 @@ fn parse_usage_csv(target: &RouteMatch<'_>) -> Result<Route, Reason> {
     let mut head = target.head.clone();
     head.fields.set(b"accept", b"text/csv");
     parse_management(&RouteMatch { head: &head, path_params: Vec::new(), ..*target }, usage::list)
-}
-
-fn status_query_route(query: StatusQuery, node: Option<String>) -> Route {
-    Route::Run(Operation::Query(Job::Status(Box::new(query)), node))
-}
-
-fn metrics_route(target: &RouteMatch<'_>) -> Route {
-    let mut query = StatusQuery::new(Query::Metrics);
-    query.format = negotiate_format(target.head);
-    status_query_route(query, None)
-}
-
-/// Parses a query that the `node` parameter can forward to another node.
-fn parse_status_query(
-    target: &RouteMatch<'_>,
-    parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
-) -> Result<Route, Reason> {
-    let mut parameters = Parameters::from_query(target.query)?;
-    let node = parameters.take_node()?;
-    let query = parse(&mut parameters);
-    let tenant = parameters.take_tenant(target.for_tenants)?;
-    parameters.reject_unknown()?;
-    // No valid value needs encoding.
-    if target.query.contains(['%', '+']) {
-        return Err(Reason::InvalidQuery);
-    }
-    let mut query = StatusQuery::new(query?);
-    query.tenant = tenant;
-    Ok(status_query_route(query, node))
-}
-
-/// Parses a query for one page of a list.
-fn parse_list(
-    target: &RouteMatch<'_>,
-    query: fn(Paging) -> Query,
-    is_cursor: fn(&str) -> bool,
-) -> Result<Route, Reason> {
-    parse_status_query(target, |parameters| {
-        let paging = Paging { after: parameters.take("after"), limit: parameters.take_limit()? };
-        let is_valid = paging.after.as_deref().is_none_or(is_cursor);
-        if is_valid { Ok(query(paging)) } else { Err(Reason::InvalidQuery) }
-    })
-}
-
-fn is_node_id(text: &str) -> bool {
-    NodeId::parse(text.as_bytes()).is_ok()
-}
-
-fn is_endpoint_id(text: &str) -> bool {
-    text.parse::<EndpointId>().is_ok()
-}
-
-fn is_revocation_cursor(text: &str) -> bool {
-    Revocation::from_key(text.as_bytes()).is_some() || is_endpoint_id(text)
 }
 
 fn parse_renewal(target: &RouteMatch<'_>) -> Result<Route, Reason> {
@@ -397,10 +389,11 @@ fn parse_revocation(target: &RouteMatch<'_>, endpoint: Revoked) -> Result<Route,
     };
     let at = u32::try_from(unix_time.as_unix()).unwrap_or(u32::MAX);
     // The workers first report the tunnels that the revocation affects.
-    let mut query = StatusQuery::new(Query::Revoke(Revocation::with_duration(of, name, at, lasts)));
-    query.affected_issuers = (of.supports_issuer() && issuer.is_none()).then(BTreeSet::new);
-    query.checks_name = checks_names(target.head) && !is_confirmed;
-    Ok(status_query_route(query, None))
+    Ok(query_route(RevokeQuery {
+        revocation: Revocation::with_duration(of, name, at, lasts),
+        needs_issuers: of.supports_issuer() && issuer.is_none(),
+        checks_name: checks_names(target.head) && !is_confirmed,
+    }))
 }
 
 /// The default retention of a revocation, in seconds. It is ten years, because the lifetime of the
@@ -416,7 +409,7 @@ const TOKEN_AS_NAME_MESSAGE: &str = "nothing was changed, because a parameter co
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::model::status::{Format, PREFIX};
+    use crate::node::model::status::{Format, PREFIX, Paging};
 
     /// The comparable form of a route.
     #[derive(PartialEq, Debug)]
@@ -426,7 +419,8 @@ mod tests {
         ReadyWithPeers,
         Home,
         Metrics(Format),
-        Status(Query, Option<String>),
+        /// The debug form of a query to one node, and that node.
+        Status(String, Option<String>),
         /// A revocation, and whether it is refused if it affects several issuers.
         Revoke(Revocation, bool),
         Unrevoke(Revoked, TokenName),
@@ -447,13 +441,13 @@ mod tests {
             Route::Ready { requires_peers: false } => Parsed::Ready,
             Route::Ready { requires_peers: true } => Parsed::ReadyWithPeers,
             Route::Page(AdminPage::Home) => Parsed::Home,
-            Route::Run(Operation::Query(Job::Status(status), node)) => {
-                if let Query::Revoke(revocation) = status.query {
-                    Parsed::Revoke(revocation, status.affected_issuers.is_some())
-                } else if status.query == Query::Metrics {
-                    Parsed::Metrics(status.format)
+            Route::Run(Operation::Query(job, node)) => {
+                if let Some(query) = job.query::<RevokeQuery>() {
+                    Parsed::Revoke(query.revocation.clone(), query.needs_issuers)
+                } else if let Some(MetricsQuery(format)) = job.query() {
+                    Parsed::Metrics(*format)
                 } else {
-                    Parsed::Status(status.query, node)
+                    Parsed::Status(format!("{:?}", job.with_target("", None)), node)
                 }
             }
             Route::Run(Operation::EditRevocations(Edit::Remove(of, name))) => {
@@ -470,28 +464,31 @@ mod tests {
         })
     }
 
+    fn status(query: impl Query, node: Option<&str>) -> Parsed {
+        Parsed::Status(format!("{:?}", Job::new(query)), node.map(Into::into))
+    }
+
     #[test]
     fn admin_paths_and_query_parameters_are_parsed_strictly() {
         let paging = |after: Option<&str>, limit| Paging { after: after.map(Into::into), limit };
-        let status = |query, node: Option<&str>| Ok(Parsed::Status(query, node.map(Into::into)));
         let cases = [
-            ("/status/nodes", status(Query::Nodes(Paging::default()), None)),
-            ("/status/nodes?node=n-1", status(Query::Nodes(Paging::default()), Some("n-1"))),
+            ("/status/nodes", Ok(status(NodesQuery(paging(None, 100)), None))),
+            ("/status/nodes?node=n-1", Ok(status(NodesQuery(paging(None, 100)), Some("n-1")))),
             (
                 "/status/endpoints?limit=1000&after=a.b~c",
-                status(Query::Endpoints(paging(Some("a.b~c"), 1_000)), None),
+                Ok(status(EndpointsQuery(paging(Some("a.b~c"), 1_000)), None)),
             ),
             (
                 "/status/tunnels?after=a:0:1&",
-                status(Query::Tunnels(paging(Some("a:0:1"), 100)), None),
+                Ok(status(TunnelsQuery(paging(Some("a:0:1"), 100)), None)),
             ),
             (
                 "/status/endpoints/A?node=x",
-                status(Query::Endpoint("a".parse().expect("valid endpoint ID")), Some("x")),
+                Ok(status(EndpointQuery("a".parse().expect("valid endpoint ID")), Some("x"))),
             ),
             ("/status/endpoints/", Err(Reason::InvalidEndpoint)),
             ("/status/endpoints/a/b", Err(Reason::InvalidEndpoint)),
-            ("/status/gossip", status(Query::Gossip, None)),
+            ("/status/gossip", Ok(status(GossipQuery, None))),
             ("/status/gossip?limit=1", Err(Reason::InvalidQuery)),
             ("/status/nodes?limit=0", Err(Reason::InvalidQuery)),
             ("/status/nodes?limit=1001", Err(Reason::InvalidQuery)),
@@ -508,7 +505,7 @@ mod tests {
             ("/status/", Err(Reason::NotFound)),
             ("/status/nodes/", Err(Reason::NotFound)),
             ("/statusnodes", Err(Reason::NotFound)),
-            ("/status/revocations", status(Query::Revocations(Paging::default()), None)),
+            ("/status/revocations", Ok(status(RevocationsQuery(paging(None, 100)), None))),
             ("/", Ok(Parsed::Home)),
             ("/ready?x", Ok(Parsed::Ready)),
             ("/ready?peers", Ok(Parsed::ReadyWithPeers)),
@@ -609,6 +606,19 @@ mod tests {
                 request.job().map(Job::peer_request_target),
                 Some(format!("{PREFIX}{path}"))
             );
+        }
+    }
+
+    #[test]
+    fn forwarded_query_lacks_the_node_parameter() {
+        for (target, forwarded) in [
+            ("/status/gossip?node=b", "/status/gossip"),
+            ("/status/tunnels?limit=2&node=b&&tenant=a", "/status/tunnels?limit=2&tenant=a"),
+        ] {
+            let Some(Operation::Query(job, _)) = parse_operation(target) else {
+                panic!("{target}")
+            };
+            assert_eq!(job.peer_request_target(), format!("{PREFIX}{forwarded}"));
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::access::endpoints::networks::NOBODY;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::access as api;
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::management::summarize;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic::{AgentAccess, AgentRestrictions};
@@ -32,20 +32,10 @@ pub(in crate::node) struct Part {
     agents: AgentAccess,
 }
 
-impl ClusterQuery for ExplainQuery {
+impl Query for ExplainQuery {
     const QUERIES_WORKERS: bool = false;
 
     type Part = Part;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
-        let parse = |text: &str| {
-            let has_scheme = text.contains("://");
-            let url = if has_scheme { text.parse() } else { format!("name://{text}").parse() };
-            url.ok().filter(|url: &Uri| url.host().is_some())
-        };
-        let missing = || QueryError::new(Reason::InvalidQuery, "parameter url is required");
-        Ok(Self { url: parameters.take_with("url", parse)?.ok_or_else(missing)? })
-    }
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Part) {
         let access = node.access();
@@ -77,7 +67,7 @@ impl ClusterQuery for ExplainQuery {
         node: &NodeView<'_>,
         _cx: &Context<'_>,
         part: Part,
-    ) -> Result<impl Serialize, QueryError> {
+    ) -> Result<Answer, QueryError> {
         let mut groups: Vec<(u16, api::Address, Vec<String>)> = Vec::new();
         for (name, answers) in part.nodes {
             for (bits, answer) in answers {
@@ -102,11 +92,24 @@ impl ClusterQuery for ExplainQuery {
             let message = "this address leads to no endpoint that you can see";
             return Err(QueryError::new(Reason::NotFound, message));
         }
-        Ok(api::Explanation { addresses })
+        Ok(Answer::json(&api::Explanation { addresses }))
     }
 }
 
 impl ExplainQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
+        let parse = |text: &str| {
+            let has_scheme = text.contains("://");
+            let url = if has_scheme { text.parse() } else { format!("name://{text}").parse() };
+            url.ok().filter(|url: &Uri| url.host().is_some())
+        };
+        let missing = || QueryError::new(Reason::InvalidQuery, "parameter url is required");
+        Ok(Self { url: parameters.take_with("url", parse)?.ok_or_else(missing)? })
+    }
+
     /// Returns the address of a URL, or all addresses of an endpoint ID.
     fn addresses(&self, access: EffectiveAccess<'_>) -> Vec<Address> {
         let host = self.url.host().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();

@@ -1,12 +1,11 @@
 //! `/status/certificates`: the certificates of all nodes, from files and from ACME.
 
-use super::{ClusterQuery, Context, Parameters, QueryError};
+use super::{Answer, Context, Parameters, Query, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::node::api::node_view::NodeView;
 use crate::node::model::certificates::{Entry, Page, STATES};
 use crate::node::model::status::LISTED_NODES_MAX;
-use serde::Serialize;
 
 /// The query for one page of certificates. Certificates with the same name share a page.
 #[derive(Clone, Debug)]
@@ -18,22 +17,11 @@ pub(in crate::node) struct CertificatesQuery {
     state: Option<String>,
 }
 
-impl ClusterQuery for CertificatesQuery {
+impl Query for CertificatesQuery {
     const QUERIES_WORKERS: bool = false;
 
     /// Holds one name more than a page, which shows that another page follows.
     type Part = BTreeMap<String, Vec<Entry>>;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
-        let state = parameters.take("state");
-        if state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
-            let why = "parameter state: expected pending, valid, failing or expired";
-            return Err(QueryError::new(Reason::InvalidQuery, why));
-        }
-        let after = parameters.take("after");
-        let name = parameters.take("name");
-        Ok(Self { limit: parameters.take_limit()?, after, name, state })
-    }
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Self::Part) {
         for row in node.certificates() {
@@ -56,16 +44,30 @@ impl ClusterQuery for CertificatesQuery {
         _node: &NodeView<'_>,
         _cx: &Context<'_>,
         mut part: Self::Part,
-    ) -> Result<impl Serialize, QueryError> {
+    ) -> Result<Answer, QueryError> {
         let has_more = part.len() > self.limit && part.pop_last().is_some();
         let next = part.keys().next_back().filter(|_| has_more).cloned();
         let mut certificates: Vec<Entry> = part.into_values().flatten().collect();
         certificates.sort_unstable_by(|a, b| a.row.cmp(&b.row));
-        Ok(Page { next, certificates })
+        Ok(Answer::json(&Page { next, certificates }))
     }
 }
 
 impl CertificatesQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
+        let state = parameters.take("state");
+        if state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
+            let why = "parameter state: expected pending, valid, failing or expired";
+            return Err(QueryError::new(Reason::InvalidQuery, why));
+        }
+        let after = parameters.take("after");
+        let name = parameters.take("name");
+        Ok(Self { limit: parameters.take_limit()?, after, name, state })
+    }
+
     fn add(&self, part: &mut BTreeMap<String, Vec<Entry>>, entry: Entry) {
         let variants = part.entry(entry.row.name.clone()).or_default();
         if let Some(same) = variants.iter_mut().find(|known| known.row == entry.row) {

@@ -3,7 +3,7 @@
 //! The history is replicated, so the other nodes contribute nothing. They are asked only so that
 //! the response names those whose latest entries may be missing.
 
-use super::{ClusterQuery, Context, Parameters, QueryError};
+use super::{Answer, Context, Parameters, Query, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
@@ -11,7 +11,6 @@ use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
 use crate::node::api::node_view::NodeView;
 use crate::routing::{AgentState, EndpointId, RouteKey};
 use ipnet::IpNet;
-use serde::Serialize;
 
 /// The query for the history of one endpoint.
 #[derive(Clone, Debug)]
@@ -29,74 +28,74 @@ pub(in crate::node) struct OfflineQuery(OfflineFilter, Window);
 #[derive(Clone, Debug)]
 pub(in crate::node) struct AgentsQuery(AgentFilter, usize);
 
-impl ClusterQuery for EndpointQuery {
-    const QUERIES_WORKERS: bool = false;
-    type Part = ();
-
-    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl EndpointQuery {
+    pub(in crate::node) fn parse(
+        rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         Ok(Self(rest.parse()?, parse_window(parameters)?))
     }
-
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(
-        &self,
-        node: &NodeView<'_>,
-        cx: &Context<'_>,
-        (): (),
-    ) -> Result<impl Serialize, QueryError> {
-        cx.require_endpoint(&RouteKey::decode(self.0.clone()))?;
-        Ok(history(node, cx)?.endpoint(cx.now, &self.0, self.1))
-    }
 }
 
-impl ClusterQuery for UnattributedQuery {
+impl Query for EndpointQuery {
     const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
+        cx.require_endpoint(&RouteKey::decode(self.0.clone()))?;
+        Ok(Answer::json(&history(node, cx)?.endpoint(cx.now, &self.0, self.1)))
+    }
+}
+
+impl UnattributedQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         parse_window(parameters).map(Self)
     }
-
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(
-        &self,
-        node: &NodeView<'_>,
-        cx: &Context<'_>,
-        (): (),
-    ) -> Result<impl Serialize, QueryError> {
-        Ok(history(node, cx)?.unattributed(cx.now, self.0))
-    }
 }
 
-impl ClusterQuery for OfflineQuery {
+impl Query for UnattributedQuery {
     const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&history(node, cx)?.unattributed(cx.now, self.0)))
+    }
+}
+
+impl OfflineQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let reason = parameters.take_with("reason", Cause::from_name)?;
         let filter = OfflineFilter { search: parameters.take("search"), reason };
         Ok(Self(filter, parse_window(parameters)?))
     }
-
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(
-        &self,
-        node: &NodeView<'_>,
-        cx: &Context<'_>,
-        (): (),
-    ) -> Result<impl Serialize, QueryError> {
-        Ok(history(node, cx)?.offline(cx.now, &self.0, self.1))
-    }
 }
 
-impl ClusterQuery for AgentsQuery {
+impl Query for OfflineQuery {
     const QUERIES_WORKERS: bool = false;
     type Part = ();
 
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&history(node, cx)?.offline(cx.now, &self.0, self.1)))
+    }
+}
+
+impl AgentsQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let network = |text: &str| {
             let address =
                 || text.parse().ok().map(|address: IpAddr| IpNet::from(address.to_canonical()));
@@ -118,16 +117,16 @@ impl ClusterQuery for AgentsQuery {
         };
         Ok(Self(filter, parse_limit(parameters)?))
     }
+}
+
+impl Query for AgentsQuery {
+    const QUERIES_WORKERS: bool = false;
+    type Part = ();
 
     fn merge(&self, (): &mut (), (): ()) {}
 
-    fn finish(
-        &self,
-        node: &NodeView<'_>,
-        cx: &Context<'_>,
-        (): (),
-    ) -> Result<impl Serialize, QueryError> {
-        Ok(history(node, cx)?.agents(cx.now, &self.0, self.1))
+    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&history(node, cx)?.agents(cx.now, &self.0, self.1)))
     }
 }
 

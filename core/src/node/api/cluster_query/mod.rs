@@ -1,24 +1,29 @@
-//! Status queries that cover the whole cluster (`spec/admin.md`).
+//! The queries of the admin API (`spec/admin.md`).
 //!
-//! The node that receives a query sends its request target to all live nodes. Each node gathers a
-//! partial result from its workers and its control plane. The first node merges these parts, and
+//! A node gathers a partial result from its workers and its control plane. The node that receives a
+//! *cluster-wide* query also sends the request target to all live nodes, merges their parts, and
 //! lists the nodes whose part is missing.
 //!
-//! To add a query, implement [`ClusterQuery`] and add its route to `admin/routes.rs`.
+//! To add a query, implement [`Query`] and add its route to `admin/routes.rs`.
 
 pub(in crate::node) mod certificates;
+pub(in crate::node) mod endpoints;
 pub(in crate::node) mod history;
 mod job;
+pub(in crate::node) mod members;
+pub(in crate::node) mod metrics;
 pub(in crate::node) mod overview;
 mod parameters;
 pub(in crate::node) mod response;
+pub(in crate::node) mod revocations;
+pub(in crate::node) mod tunnels;
 mod worker_view;
 
-pub use job::{ClusterJob, Job};
+pub use job::Job;
 pub use parameters::Parameters;
 pub(in crate::node) use parameters::percent_decoded;
-pub(in crate::node) use response::QueryError;
-pub(crate) use worker_view::WorkerView;
+pub(in crate::node) use response::{Answer, QueryError};
+pub(crate) use worker_view::{TunnelPage, WorkerView};
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -28,23 +33,18 @@ use crate::node::api::admin::Request;
 use crate::node::api::node_view::NodeView;
 use crate::routing::{RouteKey, TenantFilter};
 use core::fmt::Debug;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-/// A status query that all nodes contribute to.
-pub(in crate::node) trait ClusterQuery:
-    Clone + Debug + Send + Sync + 'static
-{
-    /// Whether to wait for the workers, which first report their traffic and then their part.
+/// A request for data that is spread over the workers, the control plane or several nodes.
+pub(in crate::node) trait Query: Clone + Debug + Send + Sync + 'static {
+    /// Whether to wait for the workers' parts.
     const QUERIES_WORKERS: bool = true;
 
-    /// A partial result. Nodes exchange it as JSON of at most [`PART_MAX_BYTES`], so it must
-    /// tolerate the missing and unknown fields of other versions.
-    type Part: Clone + Debug + Default + Serialize + DeserializeOwned + Send + Sync + 'static;
+    /// Whether the response warns if this node's copy of the cluster's state may be outdated.
+    const WARNS_IF_OUTDATED: bool = false;
 
-    /// Parses a request. `rest` is the percent-decoded path after the route's prefix. The request
-    /// is refused if any parameter other than `node` remains in `parameters`.
-    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError>;
+    /// A partial result. For a cluster-wide query, nodes exchange it as JSON of at most
+    /// [`PART_MAX_BYTES`], so it must tolerate the missing and unknown fields of other versions.
+    type Part: Clone + Debug + Default + Send + Sync + 'static;
 
     /// Returns one worker's part.
     fn gather_worker(&self, _worker: &dyn WorkerView, _cx: &Context<'_>) -> Self::Part {
@@ -58,13 +58,13 @@ pub(in crate::node) trait ClusterQuery:
     /// value, so this method must not panic and must keep `part` bounded.
     fn merge(&self, part: &mut Self::Part, other: Self::Part);
 
-    /// Turns the merged parts into the fields of the response, on the node that received the query.
+    /// Turns the merged parts into the result, on the node that received the query.
     fn finish(
         &self,
         node: &NodeView<'_>,
         cx: &Context<'_>,
         part: Self::Part,
-    ) -> Result<impl Serialize, QueryError>;
+    ) -> Result<Answer, QueryError>;
 }
 
 /// The time and place at which a query is evaluated, and the request for it.

@@ -1,11 +1,10 @@
 //! `/status/cluster`: the health of each node, as that node reports it.
 
-use super::{ClusterQuery, Context, Parameters, QueryError, WorkerView};
+use super::{Answer, Context, Parameters, Query, QueryError, WorkerView};
 use crate::basics::prelude::*;
+use crate::cluster::api::status::Node;
 use crate::cluster::gossip::State;
 use crate::node::api::node_view::NodeView;
-use crate::node::model::status::Paging;
-use crate::node::model::status::entries::NodeEntry;
 use serde::{Deserialize, Serialize};
 
 /// The query for the health of all nodes.
@@ -53,9 +52,9 @@ struct Fields<'a> {
 #[derive(Serialize)]
 struct Row {
     id: String,
-    state: &'static str,
+    state: String,
     age_seconds: Option<u64>,
-    address: SocketAddr,
+    address: String,
     version: Option<String>,
     endpoints: usize,
     health: Option<Health>,
@@ -63,14 +62,17 @@ struct Row {
 
 impl Overview {
     pub(in crate::node) const ALL: Self = Self { limit: usize::MAX };
-}
 
-impl ClusterQuery for Overview {
-    type Part = BTreeMap<String, Health>;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         Ok(Self { limit: parameters.take_limit()? })
     }
+}
+
+impl Query for Overview {
+    type Part = BTreeMap<String, Health>;
 
     fn gather_worker(&self, worker: &dyn WorkerView, cx: &Context<'_>) -> Self::Part {
         let counters = worker.counters();
@@ -117,25 +119,25 @@ impl ClusterQuery for Overview {
         node: &NodeView<'_>,
         _cx: &Context<'_>,
         mut part: Self::Part,
-    ) -> Result<impl Serialize, QueryError> {
-        let mut members = node.node_rows(&Paging { after: None, limit: usize::MAX }).items;
+    ) -> Result<Answer, QueryError> {
+        let mut members = node.node_rows();
         let total = members.len();
         // Nodes that left are kept for a day, and must not displace the others.
-        members.sort_by_key(|member| member.state == State::Left);
-        let row = |member: NodeEntry| Row {
+        members.sort_by_key(|member| member.state == State::Left.name());
+        let row = |member: Node| Row {
             health: part.remove(&member.id),
             id: member.id,
-            state: member.state.name(),
-            age_seconds: member.age.map(|age| age.as_secs()),
-            address: member.addr,
+            state: member.state,
+            age_seconds: member.age_seconds,
+            address: member.address,
             version: member.version,
             endpoints: member.endpoints,
         };
-        Ok(Fields {
+        Ok(Answer::json(&Fields {
             cluster: node.cluster.gossip.cluster(),
             endpoints: node.routes.len(),
             total,
             nodes: members.into_iter().take(self.limit).map(row).collect(),
-        })
+        }))
     }
 }

@@ -87,6 +87,15 @@ impl Parameters {
         Ok(self.take_number("limit", 1..=to_u64(Paging::MOST))?.map_or(Paging::USUAL, to_usize))
     }
 
+    /// Removes the parameters `limit` and `after`.
+    pub(in crate::node) fn take_paging(
+        &mut self,
+        is_cursor: fn(&str) -> bool,
+    ) -> Result<Paging, QueryError> {
+        let after = self.take_with("after", |after| is_cursor(after).then(|| after.into()))?;
+        Ok(Paging { after, limit: self.take_limit()? })
+    }
+
     /// Removes the `node` parameter.
     pub(in crate::node) fn take_node(&mut self) -> Result<Option<String>, QueryError> {
         self.take_with("node", |name| NodeId::parse(name.as_bytes()).ok().map(|_| name.into()))

@@ -1,13 +1,23 @@
-//! The JSON responses of cluster-wide queries, to operators and to other nodes.
+//! The results of queries, and their responses to operators and to other nodes.
 
+use super::metrics::WorkerCounters;
 use super::{Context, PART_MAX_BYTES};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::{self, Envelope, MissingNode, MissingReason};
+use crate::node::api::admin::{Edit, Response, json};
+use crate::node::model::status::Metrics;
 use serde::{Deserialize, Serialize};
 
-/// An HTTP status code and a JSON body.
-pub(in crate::node) type JsonResponse = (u16, Bytes);
+/// The result of a query.
+#[derive(Debug)]
+pub(in crate::node) enum Answer {
+    Response(Response),
+    /// The metrics without the sum of the counters, and the counters of the workers that replied.
+    Metrics(Box<Metrics>, WorkerCounters),
+    /// A revocation to apply. The response follows once the cluster has confirmed it.
+    Edit(Edit),
+}
 
 /// The nodes whose part is missing from a result, by name.
 pub(in crate::node) type MissingNodes = BTreeMap<String, MissingReason>;
@@ -31,20 +41,28 @@ pub(in crate::node) struct NodePart<T> {
     pub(super) part: T,
 }
 
+impl Answer {
+    /// Creates a 200 response from a value that serializes as a JSON object.
+    pub(in crate::node) fn json(fields: &impl Serialize) -> Self {
+        Self::Response(Response::json(200, fields))
+    }
+
+    pub(super) fn map_response(self, change: impl FnOnce(Response) -> Response) -> Self {
+        if let Self::Response(response) = self { Self::Response(change(response)) } else { self }
+    }
+}
+
 impl QueryError {
     pub(in crate::node) fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), parameter: None }
     }
 
     /// Returns the response in the format of `spec/errors.md`.
-    pub(in crate::node) fn response(&self) -> JsonResponse {
-        pretty_json_response(self.reason.codes().status, &self.to_api_error())
-    }
-
-    fn to_api_error(&self) -> api::Error {
+    pub(in crate::node) fn response(&self) -> (u16, Bytes) {
         let error = self.message.clone();
         let code = self.reason.codes().code.into();
-        api::Error { error, code, request_id: String::new() }
+        let body = api::Error { error, code, request_id: String::new() };
+        (self.reason.codes().status, json::encode(&body).unwrap_or_default())
     }
 }
 
@@ -60,42 +78,27 @@ impl From<Reason> for QueryError {
     }
 }
 
-/// Builds the response to an operator. An error also lists the missing nodes, because they may
-/// hold what was not found.
-pub(super) fn operator_response(
+/// Adds the fields that all responses to cluster-wide queries start with.
+pub(super) fn with_envelope(
+    response: Response,
     cx: &Context<'_>,
-    missing: &MissingNodes,
-    result: Result<impl Serialize, QueryError>,
-) -> JsonResponse {
-    let node = cx.node_name.into();
-    let time = cx.request.received_at;
-    let complete = missing.is_empty();
-    let missing = missing.clone().into_iter().map(|(node, reason)| MissingNode { node, reason });
-    let missing = missing.collect();
-    match result {
-        Ok(fields) => {
-            pretty_json_response(200, &Envelope { node, time, complete, missing, fields })
-        }
-        Err(refusal) => {
-            let status = refusal.reason.codes().status;
-            let fields = refusal.to_api_error();
-            pretty_json_response(status, &Envelope { node, time, complete, missing, fields })
-        }
-    }
+    missing: MissingNodes,
+) -> Response {
+    let Response::Json(status, fields) = response else { return response };
+    let envelope = Envelope {
+        node: cx.node_name.into(),
+        time: cx.request.received_at,
+        complete: missing.is_empty(),
+        missing: missing.into_iter().map(|(node, reason)| MissingNode { node, reason }).collect(),
+        fields: (),
+    };
+    Response::Json(status, json::join(&json::encode(&envelope).unwrap_or_default(), &fields))
 }
 
-/// Builds the response to another node.
-pub(super) fn peer_response(part: &NodePart<impl Serialize>) -> JsonResponse {
-    match serde_json::to_vec(part) {
-        Ok(json) if json.len() <= PART_MAX_BYTES => (200, json.into()),
-        Ok(_) | Err(_) => QueryError::from(Reason::Internal).response(),
+/// Builds the response to another node from this node's encoded part.
+pub(super) fn peer_response(part: Option<Vec<u8>>) -> Response {
+    match part {
+        Some(part) if part.len() <= PART_MAX_BYTES => Response::Json(200, part.into()),
+        Some(_) | None => QueryError::from(Reason::Internal).response().into(),
     }
-}
-
-fn pretty_json_response(status: u16, value: &impl Serialize) -> JsonResponse {
-    let json = serde_json::to_vec_pretty(value);
-    debug_assert!(json.is_ok(), "a result must serialize as a JSON object");
-    let Ok(mut json) = json else { return QueryError::from(Reason::Internal).response() };
-    json.push(b'\n');
-    (status, json.into())
 }

@@ -9,6 +9,7 @@ mod status;
 
 pub(in crate::node) use access::AgentProtection;
 pub(in crate::node) use cluster::{ClusterView, describe_missing};
+pub(in crate::node) use status::format_instance_id;
 
 use crate::access::auth::index::Index;
 use crate::basics::id::WorkerId;

@@ -1,53 +1,20 @@
-//! Builds the control plane's part of the responses to status queries.
+//! The rows and values that several queries derive from the control plane's data.
 
 use super::{NodeView, Readiness};
-use crate::access::auth::Revocation;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::cluster::api::problems::Problem;
+use crate::cluster::api::status::{EndpointRow, Links, Node, Place};
 use crate::cluster::gossip::directory::Replica;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, State, View};
 use crate::node::api::cluster_query::overview::Health;
-use crate::node::model::status::entries::{
-    AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry,
-};
-use crate::node::model::status::report::{ControlPlaneData, ControlPlaneMetrics};
-use crate::node::model::status::{
-    GossipStatus, LISTED_NODES_MAX, LISTED_TARGETS_MAX, Listing, NodeStatus, Paging, Query, listing,
-};
+use crate::node::api::traffic::millis;
+use crate::node::model::status::report::ControlPlaneMetrics;
+use crate::node::model::status::{GossipStatus, LISTED_NODES_MAX, NodeStatus};
 use crate::routing::{PeerHealth, RouteKey, Target, TenantFilter};
-use core::ops::Bound;
 
 impl NodeView<'_> {
-    /// Returns the control plane's part of a result, and the number of workers that also have one.
-    pub(in crate::node) fn status_part(
-        &self,
-        query: &Query,
-        tenant: TenantFilter<'_>,
-    ) -> (ControlPlaneData, u16) {
-        let part = match query {
-            Query::Metrics => {
-                ControlPlaneData::Metrics(Box::new(self.node_status()), Box::new(self.metrics()))
-            }
-            Query::Gossip => ControlPlaneData::Gossip(Box::new(self.node_status())),
-            Query::Nodes(paging) => ControlPlaneData::Nodes(self.node_rows(paging)),
-            Query::Endpoints(paging) => {
-                ControlPlaneData::Endpoints(self.endpoint_rows(paging, tenant))
-            }
-            Query::Endpoint(id) => {
-                let mut keys = [RouteKey::decode(id.clone())]
-                    .into_iter()
-                    .chain(RouteKey::for_all_protocols(id));
-                ControlPlaneData::Endpoint(keys.find_map(|key| self.endpoint_detail(&key)))
-            }
-            Query::Revocations(paging) => {
-                ControlPlaneData::Revocations(self.revocation_rows(paging))
-            }
-            Query::Tunnels(_) => ControlPlaneData::Tunnels(self.health.tunnel_health(self.now)),
-            Query::Revoke(_) => ControlPlaneData::Nothing,
-        };
-        (part, if query.concerns_workers() { self.config.workers } else { 0 })
-    }
-
-    fn metrics(&self) -> ControlPlaneMetrics {
+    pub(in crate::node) fn metrics(&self, problems: Vec<Problem>) -> ControlPlaneMetrics {
         ControlPlaneMetrics {
             revocations: self.revocations.all().len(),
             storage_failing: self.is_storage_failing(),
@@ -57,18 +24,10 @@ impl NodeView<'_> {
             acme: Arc::clone(self.acme),
             health: self.health.metrics(self.now),
             memory: self.config.memory.clone(),
-            fixed_ports: Vec::new(),
-            problems: Vec::new(),
+            fixed_ports: self.config.fixed_ports.clone(),
+            problems,
             traffic: self.traffic.labeled_counters(),
         }
-    }
-
-    /// Returns the requested page of unexpired revocations.
-    fn revocation_rows(&self, paging: &Paging) -> Listing<Revocation> {
-        let after = paging.after.as_deref().and_then(|key| Revocation::from_key(key.as_bytes()));
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = self.revocations.all().range((from, Bound::Unbounded));
-        listing(self.revocations.all().len(), rest.cloned(), paging.limit, Revocation::key)
     }
 
     /// Returns the number of members in each state, including this node.
@@ -78,7 +37,7 @@ impl NodeView<'_> {
         State::ALL.map(|state| (state, states().filter(|other| *other == state).count()))
     }
 
-    fn node_status(&self) -> NodeStatus {
+    pub(in crate::node) fn status(&self) -> NodeStatus {
         let gossip = self.cluster.gossip;
         let gossip = GossipStatus {
             cluster: gossip.cluster().into(),
@@ -116,54 +75,47 @@ impl NodeView<'_> {
         own.map_or(self.routes.len(), Replica::endpoints)
     }
 
-    pub(in crate::node) fn node_rows(&self, paging: &Paging) -> Listing<NodeEntry> {
-        let me = self.config.node_id.as_str();
+    /// Returns the members of the cluster in the order of their names, without their links.
+    pub(in crate::node) fn node_rows(&self) -> Vec<Node> {
         let others = self.cluster.gossip.views();
-        let others = others.map(|view| (view.member.id.as_str(), Some(view)));
-        let mut rows: Vec<(&str, Option<View<'_>>)> = others.collect();
-        rows.insert(rows.partition_point(|(id, _)| *id < me), (me, None));
-        let total = rows.len();
-        let after = paging.after.as_deref();
-        let behind = rows.into_iter().filter(|(id, _)| after.is_none_or(|after| *id > after));
-        let roster = &self.cluster.roster;
-        let rows = behind.map(|(_, view)| match view {
-            Some(view) => NodeEntry { state: roster.state_of(view.member), ..self.peer_row(view) },
-            None => self.local_node_row(),
-        });
-        listing(total, rows, paging.limit, |row| row.id.clone())
+        let mut rows: Vec<Node> = others.map(|view| self.peer_row(view)).collect();
+        let position = rows.partition_point(|row| row.id < self.config.node_id);
+        rows.insert(position, self.local_node_row());
+        rows
     }
 
-    fn local_node_row(&self) -> NodeEntry {
+    fn local_node_row(&self) -> Node {
         let draining = self.readiness == Readiness::Draining;
-        NodeEntry {
+        let state = if draining { State::Leaving } else { State::Alive };
+        Node {
             id: self.config.node_id.clone(),
-            instance: self.config.instance_id,
-            state: if draining { State::Leaving } else { State::Alive },
-            addr: self.cluster.gossip.me().addr,
+            boot: format_instance_id(self.config.instance_id),
+            state: state.name().into(),
+            address: self.cluster.gossip.me().addr.to_string(),
             version: Some(self.config.build_info.version.into()),
-            is_local: true,
+            this: true,
             endpoints: self.local_endpoint_count(),
-            age: None,
-            rtt: None,
-            link_counts: [0; 3],
+            age_seconds: None,
+            rtt_ms: None,
+            links: Links::default(),
         }
     }
 
-    fn peer_row(&self, view: View<'_>) -> NodeEntry {
+    fn peer_row(&self, view: View<'_>) -> Node {
         let View { member, since, rtt } = view;
         let program = member.metadata.iter().find(|(key, _)| *key == METADATA_PROGRAM);
         let directory = self.cluster.gossip.directory(member.boot);
-        NodeEntry {
+        Node {
             id: member.id.as_str().into(),
-            instance: member.boot,
-            state: member.state,
-            addr: member.addr,
+            boot: format_instance_id(member.boot),
+            state: self.cluster.roster.state_of(member).name().into(),
+            address: member.addr.to_string(),
             version: program.map(|(_, text)| String::from(&**text)),
-            is_local: false,
+            this: false,
             endpoints: directory.map_or(0, Replica::endpoints),
-            age: Some(self.now - since),
-            rtt,
-            link_counts: [0; 3],
+            age_seconds: Some((self.now - since).as_secs()),
+            rtt_ms: rtt.map(millis),
+            links: Links::default(),
         }
     }
 
@@ -173,81 +125,67 @@ impl NodeView<'_> {
         if tenant.is_all() { self.routes.len() } else { selected.count() }
     }
 
-    fn endpoint_rows(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointEntry> {
-        let after = paging.after.as_deref().and_then(|after| after.parse().ok());
-        let row = |key| self.endpoint_row(key).0;
-        let cursor = |row: &EndpointEntry| row.endpoint.encode().to_string();
-        if tenant.is_all() {
-            let rows = self.routes.keys_after(after.as_ref()).map(row);
-            return listing(self.routes.len(), rows, paging.limit, cursor);
-        }
-        // Sorting a tenant's endpoints is much cheaper than visiting all endpoints in order.
-        let all = self.routes.entries().map(|(key, _)| key);
-        let mut own: Vec<_> = all.filter(|key| tenant.includes(&key.id)).collect();
-        own.sort_unstable();
-        let behind = own.iter().copied().filter(|key| Some(*key) > after.as_ref());
-        listing(own.len(), behind.map(row), paging.limit, cursor)
-    }
-
-    fn endpoint_detail(&self, endpoint: &RouteKey) -> Option<EndpointDetail> {
-        self.routes.upstreams(endpoint).first()?;
-        let (summary, mut targets) = self.endpoint_row(endpoint);
-        targets.truncate(LISTED_TARGETS_MAX);
-        Some(EndpointDetail { summary, targets, fixed_ports: Vec::new() })
-    }
-
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
     /// name.
-    pub(in crate::node) fn endpoint_row(
-        &self,
-        endpoint: &RouteKey,
-    ) -> (EndpointEntry, Vec<TargetEntry>) {
-        let mut targets = Vec::new();
-        let mut local = TargetEntry {
+    pub(in crate::node) fn endpoint_row(&self, endpoint: &RouteKey) -> (EndpointRow, Vec<Place>) {
+        let mut places = Vec::new();
+        let mut local = Place {
             node: self.config.node_id.clone(),
-            health: PeerHealth::Alive,
-            is_local: true,
+            state: health_name(PeerHealth::Alive).into(),
+            this: true,
             upstreams: 0,
-            avoided: AvoidedUpstreams::default(),
+            unavailable: 0,
+            ejected: 0,
         };
-        let mut total_avoided = AvoidedUpstreams::default();
         for upstream in self.routes.upstreams(endpoint) {
             let upstreams = u64::from(upstream.weight);
             let avoided = self.health.avoided_upstreams(self.now, self.routes, endpoint, *upstream);
             match upstream.place {
                 Target::Tunnel { .. } => {
                     local.upstreams += upstreams;
-                    local.avoided += avoided;
+                    local.unavailable += avoided.unavailable;
+                    local.ejected += avoided.ejected;
                 }
                 Target::Node(instance) => {
                     // Skip a node that is no longer a peer: its routes are about to be removed.
                     let Some(peer) = self.cluster.peers.get(&instance) else { continue };
-                    targets.push(TargetEntry {
+                    places.push(Place {
                         node: peer.id.clone(),
-                        health: peer.health,
-                        is_local: false,
+                        state: health_name(peer.health).into(),
+                        this: false,
                         upstreams,
-                        avoided,
+                        unavailable: avoided.unavailable,
+                        ejected: avoided.ejected,
                     });
                 }
             }
-            total_avoided += avoided;
         }
-        targets.sort_unstable_by(|a, b| a.node.cmp(&b.node));
+        places.sort_unstable_by(|a, b| a.node.cmp(&b.node));
         if local.upstreams > 0 {
-            targets.insert(0, local);
+            places.insert(0, local);
         }
-        let summary = EndpointEntry {
-            endpoint: endpoint.clone(),
-            upstreams: targets.iter().map(|target| target.upstreams).sum(),
-            avoided: total_avoided,
-            nodes: targets
-                .iter()
-                .take(LISTED_NODES_MAX)
-                .map(|target| target.node.clone())
-                .collect(),
-            nodes_total: targets.len(),
+        let row = EndpointRow {
+            endpoint: endpoint.id.to_string(),
+            protocol: endpoint.protocol.name().into(),
+            upstreams: places.iter().map(|place| place.upstreams).sum(),
+            unavailable: places.iter().map(|place| place.unavailable).sum(),
+            ejected: places.iter().map(|place| place.ejected).sum(),
+            nodes: places.iter().take(LISTED_NODES_MAX).map(|place| place.node.clone()).collect(),
+            nodes_total: places.len(),
         };
-        (summary, targets)
+        (row, places)
+    }
+}
+
+/// Formats a node's instance ID as 16 hexadecimal digits.
+pub(in crate::node) fn format_instance_id(instance: InstanceId) -> String {
+    format!("{:016x}", instance.0)
+}
+
+const fn health_name(health: PeerHealth) -> &'static str {
+    match health {
+        PeerHealth::Alive => "alive",
+        PeerHealth::Suspect => "suspect",
+        PeerHealth::Leaving => "leaving",
     }
 }

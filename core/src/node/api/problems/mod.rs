@@ -23,7 +23,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::problems as api;
 use crate::node::api::cluster_query::overview::{Health, Overview};
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError, WorkerView};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError, WorkerView};
 use crate::node::api::node_view::NodeView;
 use crate::node::api::traffic;
 use crate::node::model::status::Paging;
@@ -65,13 +65,8 @@ pub(in crate::node) struct Part {
     rejected_configs: files::RejectedConfigs,
 }
 
-impl ClusterQuery for Problems {
+impl Query for Problems {
     type Part = Part;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
-        let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?;
-        Ok(Self { limit: limit.map_or(NAMES_DEFAULT, to_usize) })
-    }
 
     fn gather_worker(&self, worker: &dyn WorkerView, cx: &Context<'_>) -> Part {
         let limits = limits::RecentHits::gather(worker.limit_hits(), cx);
@@ -142,14 +137,22 @@ impl ClusterQuery for Problems {
         node: &NodeView<'_>,
         cx: &Context<'_>,
         part: Part,
-    ) -> Result<impl Serialize, QueryError> {
-        Ok(self.list(node, cx, &part))
+    ) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&self.list(node, cx, &part)))
     }
 }
 
 impl Problems {
     /// The query behind the metrics, which count the affected resources without naming them.
     pub(in crate::node) const UNNAMED: Self = Self { limit: 0 };
+
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
+        let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?;
+        Ok(Self { limit: limit.map_or(NAMES_DEFAULT, to_usize) })
+    }
 
     /// Turns the merged parts into the list.
     pub(in crate::node) fn list(

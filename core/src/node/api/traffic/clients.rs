@@ -5,10 +5,9 @@ use super::sorted_page;
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Client, Clients};
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
 use crate::routing::EndpointId;
-use serde::Serialize;
 
 /// The query for the recent clients.
 #[derive(Clone, Debug)]
@@ -17,13 +16,18 @@ pub(in crate::node) struct ClientsQuery {
     limit: usize,
 }
 
-impl ClusterQuery for ClientsQuery {
-    type Part = Clients;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl ClientsQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=1_000)?.unwrap_or(100));
         Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
     }
+}
+
+impl Query for ClientsQuery {
+    type Part = Clients;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Clients) {
         let found = node.traffic.clients().iter(cx.now, cx.tenant_filter(), self.endpoint.as_ref());
@@ -74,9 +78,9 @@ impl ClusterQuery for ClientsQuery {
         _: &NodeView<'_>,
         _: &Context<'_>,
         mut part: Clients,
-    ) -> Result<impl Serialize, QueryError> {
+    ) -> Result<Answer, QueryError> {
         keep_latest(&mut part, self.limit);
-        Ok(part)
+        Ok(Answer::json(&part))
     }
 }
 

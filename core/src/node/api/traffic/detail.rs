@@ -6,7 +6,7 @@ use super::{parse_choice, parse_window};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::traffic as api;
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::STEPS;
 use crate::routing::{EndpointId, Protocol, RouteKey};
@@ -34,10 +34,11 @@ fn is_unused(part: &TrafficPart) -> bool {
     part.series.is_empty()
 }
 
-impl ClusterQuery for DetailQuery {
-    type Part = Parts;
-
-    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl DetailQuery {
+    pub(in crate::node) fn parse(
+        rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let id = rest.parse().ok().filter(EndpointId::is_public).ok_or(Reason::InvalidEndpoint)?;
         let protocol = parse_choice(
             parameters,
@@ -49,6 +50,10 @@ impl ClusterQuery for DetailQuery {
         let key = RouteKey::new(protocol.unwrap_or(Protocol::Http), id)?;
         Ok(Self { window_steps: parse_window(parameters)?, key, fallback_keys: fallback })
     }
+}
+
+impl Query for DetailQuery {
+    type Part = Parts;
 
     fn gather_node(
         &self,
@@ -79,7 +84,7 @@ impl ClusterQuery for DetailQuery {
         node: &NodeView<'_>,
         cx: &Context<'_>,
         all: Parts,
-    ) -> Result<impl Serialize, QueryError> {
+    ) -> Result<Answer, QueryError> {
         cx.require_endpoint(&self.key)?;
         let mut choices =
             [&self.key].into_iter().chain(&self.fallback_keys).zip([&all.0, &all.1, &all.2]);
@@ -96,6 +101,6 @@ impl ClusterQuery for DetailQuery {
         let writer = Writer::new(node, cx, self.window_steps, part);
         let row = writer.row(key);
         let series = writer.series();
-        Ok(api::Detail { window_seconds: writer.window_seconds(), row, series })
+        Ok(Answer::json(&api::Detail { window_seconds: writer.window_seconds(), row, series }))
     }
 }

@@ -131,7 +131,7 @@ fn percentile(counts: &Counts, percent: u64) -> Option<f64> {
 }
 
 /// Converts a duration to milliseconds, with a resolution of one microsecond.
-pub(super) fn millis(span: Duration) -> f64 {
+pub(in crate::node) fn millis(span: Duration) -> f64 {
     ratio(u64::try_from(span.as_micros()).unwrap_or(u64::MAX), 1_000)
 }
 

@@ -5,12 +5,11 @@ use super::part::{RankedEndpoint, Ranking, TrafficPart, matches_search, part_end
 use super::{compare_by_name, parse_choice, parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::{SortKey, State};
 use crate::routing::RouteKey;
 use core::cmp::Ordering;
-use serde::Serialize;
 
 /// The query for one page of endpoints.
 #[derive(Clone, Debug)]
@@ -26,20 +25,10 @@ pub(in crate::node) struct ListQuery {
 }
 
 impl ListQuery {
-    /// Returns whether the routing table alone determines the page.
-    const fn ignores_traffic(&self) -> bool {
-        self.sort_key.is_none() && self.states.is_none()
-    }
-
-    fn compare_names(&self, one: &RouteKey, other: &RouteKey) -> Ordering {
-        if self.ascending { compare_by_name(one, other) } else { compare_by_name(other, one) }
-    }
-}
-
-impl ClusterQuery for ListQuery {
-    type Part = TrafficPart;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let states: [(&str, &[State]); 7] = [
             ("idle", &[State::Idle]),
             ("ok", &[State::Ok]),
@@ -69,6 +58,19 @@ impl ClusterQuery for ListQuery {
             limit: parameters.take_limit()?,
         })
     }
+
+    /// Returns whether the routing table alone determines the page.
+    const fn ignores_traffic(&self) -> bool {
+        self.sort_key.is_none() && self.states.is_none()
+    }
+
+    fn compare_names(&self, one: &RouteKey, other: &RouteKey) -> Ordering {
+        if self.ascending { compare_by_name(one, other) } else { compare_by_name(other, one) }
+    }
+}
+
+impl Query for ListQuery {
+    type Part = TrafficPart;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
         part.add_node_details(node, |key| {
@@ -115,7 +117,7 @@ impl ClusterQuery for ListQuery {
         node: &NodeView<'_>,
         cx: &Context<'_>,
         part: TrafficPart,
-    ) -> Result<impl Serialize, QueryError> {
+    ) -> Result<Answer, QueryError> {
         let writer = Writer::new(node, cx, self.window_steps, &part);
         let ranking = Ranking::new(&part, node);
         // If nodes have left out endpoints, an endpoint without a report may not be idle.
@@ -134,14 +136,14 @@ impl ClusterQuery for ListQuery {
                 Some(rank) => one.compare(other, rank, self.ascending),
                 None => self.compare_names(one.endpoint, other.endpoint),
             });
-        Ok(api::List {
+        Ok(Answer::json(&api::List {
             window_seconds: writer.window_seconds(),
             approximate: part.truncated && !self.ignores_traffic(),
             total,
             offset: self.offset,
             next: Some(self.offset.saturating_add(self.limit)).filter(|next| *next < total),
             endpoints: listed.iter().map(|one| writer.row(one.endpoint)).collect(),
-        })
+        }))
     }
 }
 

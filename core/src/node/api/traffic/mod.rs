@@ -12,6 +12,7 @@ mod summary;
 pub(in crate::node) use agent_access::{AgentAccess, AgentRestrictions};
 pub(in crate::node) use clients::ClientsQuery;
 pub(in crate::node) use detail::DetailQuery;
+pub(in crate::node) use json::millis;
 pub(in crate::node) use list::ListQuery;
 pub(in crate::node) use part::TrafficPart;
 pub(in crate::node) use requests::{FailuresQuery, RequestTraceQuery};

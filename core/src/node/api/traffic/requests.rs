@@ -6,12 +6,11 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
 use crate::node::model::roster::Absence;
 use crate::proxy::traffic::{Attempt, Cause, Diagnosis, Trace};
 use crate::routing::{EndpointId, Protocol, Target, TenantFilter};
-use serde::Serialize;
 
 /// The query for the latest traces of one endpoint, or of all.
 #[derive(Clone, Debug)]
@@ -26,13 +25,18 @@ pub(in crate::node) struct RequestTraceQuery {
     id: String,
 }
 
-impl ClusterQuery for FailuresQuery {
-    type Part = Requests;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl FailuresQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=100)?.unwrap_or(20));
         Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
     }
+}
+
+impl Query for FailuresQuery {
+    type Part = Requests;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Requests) {
         let wanted = self.endpoint.as_ref();
@@ -50,15 +54,16 @@ impl ClusterQuery for FailuresQuery {
         _: &NodeView<'_>,
         _: &Context<'_>,
         part: Requests,
-    ) -> Result<impl Serialize, QueryError> {
-        Ok(part)
+    ) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&part))
     }
 }
 
-impl ClusterQuery for RequestTraceQuery {
-    type Part = Requests;
-
-    fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl RequestTraceQuery {
+    pub(in crate::node) fn parse(
+        rest: &str,
+        _parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         if !(1..=128).contains(&rest.len()) {
             return Err(QueryError::new(
                 Reason::InvalidQuery,
@@ -67,6 +72,10 @@ impl ClusterQuery for RequestTraceQuery {
         }
         Ok(Self { id: rest.into() })
     }
+}
+
+impl Query for RequestTraceQuery {
+    type Part = Requests;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Requests) {
         *part = Requests::newest(node, cx, SAME_ID_MAX, |trace| trace.id == self.id);
@@ -81,8 +90,8 @@ impl ClusterQuery for RequestTraceQuery {
         _: &NodeView<'_>,
         _: &Context<'_>,
         part: Requests,
-    ) -> Result<impl Serialize, QueryError> {
-        Ok(part)
+    ) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&part))
     }
 }
 

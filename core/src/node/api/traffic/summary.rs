@@ -6,10 +6,9 @@ use super::{parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
-use crate::node::api::cluster_query::{ClusterQuery, Context, Parameters, QueryError};
+use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
 use crate::proxy::traffic::{SortKey, State};
-use serde::Serialize;
 
 /// The query for the cluster's traffic.
 #[derive(Clone, Debug)]
@@ -19,13 +18,18 @@ pub(in crate::node) struct SummaryQuery {
     limit: usize,
 }
 
-impl ClusterQuery for SummaryQuery {
-    type Part = TrafficPart;
-
-    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl SummaryQuery {
+    pub(in crate::node) fn parse(
+        _rest: &str,
+        parameters: &mut Parameters,
+    ) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=50)?.unwrap_or(10));
         Ok(Self { window_steps: parse_window(parameters)?, limit })
     }
+}
+
+impl Query for SummaryQuery {
+    type Part = TrafficPart;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
         let store = node.traffic;
@@ -55,7 +59,7 @@ impl ClusterQuery for SummaryQuery {
         node: &NodeView<'_>,
         cx: &Context<'_>,
         part: TrafficPart,
-    ) -> Result<impl Serialize, QueryError> {
+    ) -> Result<Answer, QueryError> {
         let writer = Writer::new(node, cx, self.window_steps, &part);
         let ranking = Ranking::new(&part, node);
         let all = ranking.endpoints(node.routes, cx.tenant_filter(), "");
@@ -79,7 +83,7 @@ impl ClusterQuery for SummaryQuery {
             });
             top.iter().map(|one| writer.row(one.endpoint)).collect()
         };
-        Ok(api::Summary {
+        Ok(Answer::json(&api::Summary {
             window_seconds: writer.window_seconds(),
             slow_ms: millis(part.slow),
             approximate: part.truncated,
@@ -92,6 +96,6 @@ impl ClusterQuery for SummaryQuery {
             slowest: top(SortKey::Latency, &|one| one.value(SortKey::Latency).is_some()),
             failing: top(SortKey::Errors, &|one| one.value(SortKey::Errors) > Some(0)),
             series: writer.series(),
-        })
+        }))
     }
 }

@@ -24,14 +24,15 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
+use crate::cluster::api::status;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::{Event, Fault, Port};
 use crate::interface::log_event::LogEvent;
+use crate::node::api::traffic::millis;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
 use crate::node::message::{AgentDeclaration, CallId};
-use crate::node::model::status::entries::{TunnelEntry, TunnelHealth};
 use crate::protocols::http1::server as http1;
 use crate::protocols::protection::{AccessReport, Protection, Restriction};
 use crate::protocols::rpc;
@@ -234,23 +235,29 @@ impl AgentConnection {
     /// hello.
     pub(in crate::node) fn status_row(
         &self,
-        id: (WorkerId, u64),
+        worker: WorkerId,
+        number: u64,
         now: Instant,
-    ) -> Option<TunnelEntry> {
+    ) -> Option<status::Tunnel> {
         let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) else {
             return None;
         };
-        Some(TunnelEntry {
-            endpoint: registration.key.clone(),
-            id,
-            peer: self.peer,
-            subject: registration.subject().into(),
+        let agent = registration.agent_identity.as_ref()?;
+        let subject = registration.subject();
+        let state = if registration.paused { AgentState::Paused } else { AgentState::Available };
+        Some(status::Tunnel {
+            endpoint: registration.key.id.to_string(),
+            protocol: registration.key.protocol.name().into(),
+            id: format!("{}-{number}", worker.0),
+            worker: worker.0,
+            peer: self.peer.to_string(),
+            subject: (!subject.is_empty()).then(|| subject.into()),
             paused: registration.paused,
-            health: TunnelHealth::default(),
-            is_shortcut: registration.bypassed_node.is_some(),
-            agent: registration.agent_identity.clone()?,
-            age: now - registration.serving_since,
-            rtt: registration.rtt,
+            state: state.name().into(),
+            shortcut: registration.bypassed_node.map(|_| "direct".into()),
+            agent: status::Agent { id: agent.id.clone(), software: agent.agent.clone() },
+            age_seconds: (now - registration.serving_since).as_secs(),
+            rtt_ms: registration.rtt.map(millis),
             calls: tunnel.calls(),
         })
     }

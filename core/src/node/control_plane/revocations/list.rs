@@ -97,4 +97,4 @@ impl List {
 /// within the size limit of their kind, even with the longest keys.
 pub const REVOCATIONS_MAX: usize = 131_072;
 /// The number of unexpired revocations from which a node warns that the list is filling up.
-pub const CAPACITY_WARNING_THRESHOLD: usize = REVOCATIONS_MAX / 5 * 4;
+pub(super) const CAPACITY_WARNING_THRESHOLD: usize = REVOCATIONS_MAX / 5 * 4;

@@ -1,12 +1,13 @@
 //! Operators' requests to add or remove revocations (`spec/admin.md`).
 
 use super::Revocations;
-use super::list::REVOCATIONS_MAX;
+use super::list::{CAPACITY_WARNING_THRESHOLD, REVOCATIONS_MAX};
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::Warnings;
+use crate::cluster::api::revocations::{Propagation, RemovalReceipt, RevocationReceipt};
 use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind, Record};
 use crate::interface::host::Port;
@@ -16,8 +17,7 @@ use crate::node::api::management::{Management, descendants, remaining_access};
 use crate::node::api::node_view::ClusterView;
 use crate::node::model::clocks::Clocks;
 use crate::node::model::config::NodeConfig;
-use crate::node::model::status::report::{Receipt, StatusReport};
-use crate::node::model::status::{Paging, listing};
+use crate::node::model::status::Paging;
 use crate::proxy::local_response;
 
 /// A change that has been made.
@@ -73,8 +73,9 @@ impl Revocations {
                     return Err(refusal(Reason::Overloaded, FULL_MESSAGE));
                 } else if disconnects {
                     // Closing tunnels has no lasting effect.
-                    let report = StatusReport::Revoked(revocation, tunnels, None);
-                    return Err(Response::Report(Box::new(report)));
+                    let revocation = (&revocation).into();
+                    let receipt = RevocationReceipt { revocation, tunnels, extent: None };
+                    return Err(Response::json(200, &receipt));
                 }
                 Ok(AppliedEdit::Add(revocation, tunnels))
             }
@@ -106,62 +107,97 @@ impl Revocations {
         registry: &Registry,
         records: &records::Machine,
     ) -> Response {
-        let Self { list, token_ports, login_issuer, .. } = self;
         let is_isolated =
             !cluster.join_failures.is_empty() || cluster.missing_rules_warning.is_some();
-        let mut receipt = Receipt {
-            added: None,
-            revocations: list.len(),
-            stored: records.has_storage(),
-            unauthenticated_ports: [Port::Upstream, Port::Proxy].into(),
-            unknown_issuer: false,
-            warnings: Warnings::default(),
-        };
-        receipt.warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
-        receipt.warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
-        receipt.unauthenticated_ports.retain(|port| !token_ports.contains(port));
-        let report = match change {
-            AppliedEdit::Add(revocation, tunnels) => {
-                let clocks = cluster.clocks();
-                if let Some(skew) = clocks.uncovered_skew(&revocation) {
-                    let why = format!(
-                        "the revocation is in effect but may miss recent tokens, because {}: \
-                         correct the clocks and repeat the request, or revoke the tokens by ID",
-                        skew.describe()
-                    );
-                    return refusal(Reason::Internal, &why);
-                }
-                let named = list.find_by_name(revocation.of, &revocation.name);
-                if named.iter().any(|other| {
-                    other.until > revocation.until && revocation.expires_at() < u64::MAX
-                }) {
-                    receipt.warnings.add("revocation_outlasted", [LONGER_REVOCATION_MESSAGE]);
-                }
-                let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
-                let skew = worst.map(|skew| skew.describe() + "; synchronize the clocks");
-                receipt.warnings.add("clock_skew", skew);
-                receipt.unknown_issuer = self.has_unknown_issuer(&revocation);
-                let has_keys = token_ports.contains(&Port::Upstream);
-                if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
-                    // Logins accept sessions and tokens, even if the proxy port requires no tokens.
-                    receipt.unauthenticated_ports.retain(|port| *port != Port::Proxy);
-                }
-                remaining_access::after_revocation(
-                    &revocation,
-                    registry,
-                    list.active(),
-                    records,
-                    &mut receipt.warnings,
-                );
-                receipt.added = Some(revocation.clone());
-                StatusReport::Revoked(revocation, tunnels, Some(receipt))
-            }
+        let mut warnings = Warnings::default();
+        warnings.add("node_isolated", is_isolated.then_some(ISOLATED_MESSAGE));
+        warnings.add("nodes_unreachable", partial.filter(|_| !is_isolated));
+        let (revocation, tunnels) = match change {
+            AppliedEdit::Add(revocation, tunnels) => (revocation, tunnels),
             AppliedEdit::Remove(all) => {
-                let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
-                StatusReport::RevocationsRemoved(removed, receipt)
+                let removed = all.iter().take(Paging::MOST).map(Into::into).collect();
+                let extent = self.propagation(self.open_ports(None), warnings, records);
+                return Response::json(200, &RemovalReceipt { removed, extent });
             }
         };
-        Response::Report(Box::new(report))
+        let clocks = cluster.clocks();
+        if let Some(skew) = clocks.uncovered_skew(&revocation) {
+            let why = format!(
+                "the revocation is in effect but may miss recent tokens, because {}: correct the \
+                 clocks and repeat the request, or revoke the tokens by ID",
+                skew.describe()
+            );
+            return refusal(Reason::Internal, &why);
+        }
+        let named = self.list.find_by_name(revocation.of, &revocation.name);
+        if named
+            .iter()
+            .any(|other| other.until > revocation.until && revocation.expires_at() < u64::MAX)
+        {
+            warnings.add("revocation_outlasted", [LONGER_REVOCATION_MESSAGE]);
+        }
+        let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
+        warnings.add("clock_skew", worst.map(|skew| skew.describe() + "; synchronize the clocks"));
+        let active = self.list.active();
+        remaining_access::after_revocation(&revocation, registry, active, records, &mut warnings);
+        let open_ports = self.open_ports(Some(revocation.of));
+        for port in &open_ports {
+            // A public proxy port is common, and matters only if an endpoint is to be locked.
+            if port != "proxy" || revocation.of == Revoked::Endpoint {
+                let text = format!(
+                    "the {port} port requires no tokens, so revocations have no effect there"
+                );
+                warnings.add("port_open", [text]);
+            }
+        }
+        if self.has_unknown_issuer(&revocation) {
+            warnings.add("unknown_issuer", [UNKNOWN_ISSUER_MESSAGE]);
+        }
+        let extent = Some(self.propagation(open_ports, warnings, records));
+        Response::json(
+            200,
+            &RevocationReceipt { revocation: (&revocation).into(), tunnels, extent },
+        )
+    }
+
+    /// Returns the names of the ports on which a change has no effect. `added` is the kind of the
+    /// revocation, unless the change is a removal.
+    fn open_ports(&self, added: Option<Revoked>) -> Vec<String> {
+        let has_keys = self.token_ports.contains(&Port::Upstream);
+        // Logins accept sessions and tokens, even if the proxy port requires no tokens.
+        let affects_logins = self.login_issuer.is_some()
+            && added.is_some_and(|kind| kind != Revoked::Token || has_keys);
+        let mut ports = Vec::new();
+        if !has_keys {
+            ports.push("upstream".into());
+        }
+        if !self.token_ports.contains(&Port::Proxy) && !affects_logins {
+            ports.push("proxy".into());
+        }
+        ports
+    }
+
+    fn propagation(
+        &self,
+        open_ports: Vec<String>,
+        mut warnings: Warnings,
+        records: &records::Machine,
+    ) -> Propagation {
+        let count = self.list.len();
+        if count >= CAPACITY_WARNING_THRESHOLD {
+            let text = format!(
+                "the list holds {count} of at most {REVOCATIONS_MAX} revocations; remove those \
+                 whose tokens have expired"
+            );
+            warnings.add("near_limit", [text]);
+        }
+        Propagation {
+            stored: records.has_storage(),
+            open_ports,
+            older_nodes: 0,
+            warnings: warnings.texts,
+            warning_codes: warnings.codes,
+        }
     }
 }
 
@@ -253,6 +289,8 @@ const ISOLATED_MESSAGE: &str = "this node cannot join the cluster, so the other 
     change: repeat it on one of them, and see pico status";
 const LONGER_REVOCATION_MESSAGE: &str =
     "an earlier revocation of this name lasts longer: see pico revoke remove";
+const UNKNOWN_ISSUER_MESSAGE: &str =
+    "no token rule of this node has this issuer; check its spelling";
 const FULL_MESSAGE: &str = "nothing was revoked, because the revocation list is full: remove \
     entries with pico revoke remove, or rotate the signing key";
 const NOT_REVOKED_MESSAGE: &str =

@@ -1,46 +1,18 @@
-//! Status queries on the admin port, and the data types of their results.
-//!
-//! Each worker and the control plane contribute a part of the result. `spec/admin.md` specifies
-//! which parts of the API are stable.
+//! The data that status queries share, and the values of the metrics.
 
 pub(crate) mod entries;
 mod paging;
 mod renderer;
 pub(crate) mod report;
-pub(crate) mod route;
 
 pub(crate) use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
-pub(in crate::node) use paging::listing;
-pub use paging::{Listing, Paging};
+pub(in crate::node) use paging::{Paging, TunnelKey, parse_tunnel_cursor, tunnel_cursor};
 pub use renderer::Renderer;
-pub(in crate::node) use route::{PREFIX, parse_tunnel_cursor, peer_request_target};
 
-use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::{self, State};
 use crate::node::model::counters::Counters;
-use crate::routing::EndpointId;
-
-/// An operator's query to one node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Query {
-    /// Get all metrics.
-    Metrics,
-    /// List the nodes of the cluster.
-    Nodes(Paging),
-    /// List the endpoints served anywhere in the cluster.
-    Endpoints(Paging),
-    /// List the nodes that serve one endpoint.
-    Endpoint(EndpointId),
-    /// List the agent tunnels of this node.
-    Tunnels(Paging),
-    /// Get the gossip status.
-    Gossip,
-    /// List the active revocations.
-    Revocations(Paging),
-    /// Revoke the tokens that this value describes, on this node and through gossip on all others.
-    Revoke(Revocation),
-}
+use report::ControlPlaneMetrics;
 
 /// Node-wide status values.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,7 +47,7 @@ pub struct GossipStatus {
 }
 
 /// All metrics of a node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct Metrics {
     /// The version, runtime and start time of the program.
     pub about: BuildInfo,
@@ -88,19 +60,13 @@ pub struct Metrics {
     pub silent: u16,
     /// Node-wide status values.
     pub numbers: NodeStatus,
+    /// The values of the control plane's subsystems.
+    pub control_plane: ControlPlaneMetrics,
+    /// The format that the client accepts.
+    pub format: Format,
 }
 
-impl Query {
-    /// Returns whether the workers contribute to the result of this query.
-    pub(crate) const fn concerns_workers(&self) -> bool {
-        match self {
-            Self::Metrics | Self::Nodes(_) | Self::Tunnels(_) | Self::Revoke(_) => true,
-            Self::Endpoints(_) | Self::Endpoint(_) | Self::Gossip | Self::Revocations(_) => false,
-        }
-    }
-}
-
+/// The path prefix of the status API on the gossip port, where nodes query each other.
+pub(in crate::node) const PREFIX: &str = "/pico/v1";
 /// The maximum number of nodes named for each endpoint in the list of endpoints.
 pub(in crate::node) const LISTED_NODES_MAX: usize = 8;
-/// The maximum number of nodes listed in the details of one endpoint.
-pub(in crate::node) const LISTED_TARGETS_MAX: usize = 1_000;

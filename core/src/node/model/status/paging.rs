@@ -1,57 +1,55 @@
 //! Cursor-based pagination for the lists of the status API.
 
+use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
+use crate::routing::RouteKey;
 
 /// The pagination parameters of a list query.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 #[doc(alias = "Pagination")]
-pub struct Paging {
+pub(crate) struct Paging {
     /// The `next` cursor of the previous page, or `None` for the first page.
-    pub after: Option<String>,
+    pub(crate) after: Option<String>,
     /// The maximum number of items in the page. At least 1.
-    pub limit: usize,
+    pub(crate) limit: usize,
 }
+
+/// The position of a tunnel in the list of tunnels: its endpoint, worker and connection number.
+pub(crate) type TunnelKey = (RouteKey, WorkerId, u64);
 
 impl Paging {
     /// The default page size.
-    pub const USUAL: usize = 100;
+    pub(crate) const USUAL: usize = 100;
     /// The maximum page size. Even with the longest possible items, such a page fits the size limit
     /// for responses between nodes.
-    pub const MOST: usize = 1_000;
-}
+    pub(crate) const MOST: usize = 1_000;
 
-impl Default for Paging {
-    fn default() -> Self {
-        Self { after: None, limit: Self::USUAL }
+    /// Returns the items of the page, and the cursor for the next page if there is one. `items` must
+    /// yield, in order, all items after the previous page, or at least `limit + 1` of them.
+    pub(crate) fn page<T>(
+        &self,
+        items: impl Iterator<Item = T>,
+        cursor: impl Fn(&T) -> String,
+    ) -> (Vec<T>, Option<String>) {
+        let mut items: Vec<T> = items.take(self.limit.saturating_add(1)).collect();
+        if items.len() <= self.limit {
+            return (items, None);
+        }
+        items.pop();
+        let next = items.last().map(cursor);
+        (items, next)
     }
 }
 
-/// One page of a list.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listing<T> {
-    /// The number of items in the whole list.
-    pub total: usize,
-    /// The items of this page, in list order.
-    pub items: Vec<T>,
-    /// The cursor for the next page, or `None` on the last page.
-    pub next: Option<String>,
-    /// The number of workers that did not reply in time. Their items are missing.
-    pub silent: u16,
+pub(crate) fn tunnel_cursor((endpoint, worker, number): &TunnelKey) -> String {
+    format!("{}:{}:{number}", endpoint.encode(), worker.0)
 }
 
-/// Builds one page of a list. `items` must yield, in order, all items after the previous page, or
-/// at least `limit + 1` of them.
-pub(in crate::node) fn listing<T>(
-    total: usize,
-    items: impl Iterator<Item = T>,
-    limit: usize,
-    cursor: impl Fn(&T) -> String,
-) -> Listing<T> {
-    let mut items: Vec<T> = items.take(limit.saturating_add(1)).collect();
-    let more = items.len() > limit;
-    items.truncate(limit);
-    let next = items.last().filter(|_| more).map(cursor);
-    Listing { total, items, next, silent: 0 }
+pub(crate) fn parse_tunnel_cursor(after: &str) -> Option<TunnelKey> {
+    let (endpoint, rest) = after.split_once(':')?;
+    let (worker, number) = rest.split_once(':')?;
+    let endpoint = endpoint.parse().ok()?;
+    Some((endpoint, WorkerId(worker.parse().ok()?), number.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -60,12 +58,11 @@ mod tests {
 
     #[test]
     fn last_page_has_no_next_cursor() {
-        let piece = |from, limit| listing(5, from..5, limit, |at: &i32| at.to_string());
-        assert_eq!(piece(0, 2).next.as_deref(), Some("1"));
-        assert_eq!(piece(2, 2).next.as_deref(), Some("3"));
-        let last = piece(4, 2);
-        assert_eq!((last.items.as_slice(), last.next), (&[4][..], None));
-        assert_eq!(piece(0, 5).next, None);
-        assert_eq!(piece(5, 5).items, [0_i32; 0]);
+        let page = |from, limit| Paging { after: None, limit }.page(from..5, i32::to_string);
+        assert_eq!(page(0, 2), (vec![0, 1], Some("1".into())));
+        assert_eq!(page(2, 2), (vec![2, 3], Some("3".into())));
+        assert_eq!(page(4, 2), (vec![4], None));
+        assert_eq!(page(0, 5).1, None);
+        assert_eq!(page(5, 5), (Vec::new(), None));
     }
 }

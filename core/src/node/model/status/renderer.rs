@@ -4,7 +4,7 @@ use super::report::{AdminPage, Render};
 use crate::basics::reason::Reason;
 use crate::proxy::local_response::{self, Reply};
 
-/// The function that formats pages and reports. With the default, their routes return 404.
+/// The function that formats the pages and the metrics. With the default, their routes return 404.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Renderer(Option<Render>);
 

@@ -4,7 +4,7 @@ use super::context::Context;
 use super::dns::Resolver;
 use super::{Outcome, Problem, problems};
 use crate::commands::admin::Session;
-use pico_io::admin::json::{Node, Nodes};
+use pico_core::internal::api::status::{Node, Nodes};
 use pico_io::config::Server;
 use std::io;
 use std::net::SocketAddr;

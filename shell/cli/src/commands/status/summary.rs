@@ -7,7 +7,7 @@ use crate::commands::login::describe_token;
 use crate::commands::table::terminal_width;
 use clap::ArgMatches;
 use pico_core::internal::api::Identity;
-use pico_io::admin::json::Endpoints;
+use pico_core::internal::api::status::Endpoints;
 use pico_io::config::Profile;
 use pico_io::log;
 use pico_io::run::Failure;

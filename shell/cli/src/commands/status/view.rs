@@ -6,8 +6,9 @@ use super::traffic::EndpointProblems;
 use super::units::format_omitted_count;
 use crate::commands::table::{Table, format_key_values};
 use pico_core::internal::api::management::Warnings;
-use pico_io::admin::json::{
-    Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
+use pico_core::internal::api::revocations::Revocations;
+use pico_core::internal::api::status::{
+    Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Tunnels,
 };
 use pico_io::log::units::{format_latency, format_seconds};
 use pico_io::sys::clock::Clock;
