@@ -164,6 +164,7 @@ pub mod rules {
     pub use crate::access::endpoints::protected_paths::ProtectedPaths;
     pub use crate::access::endpoints::rule::Inheritance;
     pub use crate::access::endpoints::sanitize::{clean, clean_user};
+    pub use crate::access::endpoints::summary::describe_audience;
     pub use crate::access::endpoints::values::{
         check_literal_path, parse_bool, parse_network, parse_network_list,
     };

@@ -3,6 +3,7 @@
 
 use super::networks::{NOBODY, NetworkSet};
 use super::protected_paths::ProtectedPaths;
+use super::summary::describe_audience;
 use super::{PathPattern, Rule, Users, paths};
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
@@ -156,18 +157,21 @@ impl<'a> Audience<'a> {
     /// Describes the audience in a few words, such as `password + some networks`.
     pub(crate) fn summary(&self) -> String {
         if self.is_nobody() {
-            return "nobody".into();
+            // No declaration of a future agent can change that.
+            return describe_audience(&[Restriction::Blocked], false);
         }
-        let mut labels = Vec::new();
-        for label in self.conditions.iter().filter_map(|condition| condition.requirement.label()) {
-            if !labels.contains(&label) {
-                labels.push(label);
-            }
+        let mut restrictions = self.restrictions();
+        // Reports list denylists separately, so a change of bans leaves the summary as it was.
+        restrictions.retain(|kind| *kind != Restriction::Denylist);
+        if self.has(|requirement| matches!(requirement, Requirement::Private(_))) {
+            restrictions.push(Restriction::Private);
         }
-        let mut text = if labels.is_empty() { "anyone".into() } else { labels.join(" + ") };
-        if self.has_public_paths() {
-            text += ", with public paths";
+        if self.has(|requirement| matches!(requirement, Requirement::AgentNetworks(_))) {
+            restrictions.push(Restriction::Networks);
         }
+        let by_agent =
+            self.has(|requirement| matches!(requirement, Requirement::AgentCredentials(_)));
+        let mut text = describe_audience(&restrictions, by_agent);
         if self.has(|requirement| matches!(requirement, Requirement::Declaration(_))) {
             text += ", if its agent is public";
         }
@@ -217,26 +221,6 @@ impl Requirement<'_> {
             | Self::Private(_)
             | Self::AgentCredentials(_)
             | Self::AgentNetworks(_) => None,
-        }
-    }
-
-    /// Returns the requirement's part of a summary.
-    fn label(self) -> Option<&'static str> {
-        match self {
-            Self::Undeclared | Self::Impossible(_) => Some("nobody"),
-            Self::Local => Some("the server's machine"),
-            Self::Token => Some("token"),
-            Self::Certificate => Some("certificate"),
-            Self::Password(_) => Some("password"),
-            Self::Login(_) => Some("login"),
-            Self::Private(_) => Some("private"),
-            Self::AgentCredentials(_) => Some("agent's credentials"),
-            Self::Networks(list) => is_allowlist(list).then_some("some networks"),
-            Self::AgentNetworks(_) => Some("some networks"),
-            Self::Methods(_) | Self::Paths(_) => Some("some requests"),
-            Self::Nothing | Self::Declaration(_) | Self::PortDeclaration(_) | Self::Denylist(_) => {
-                None
-            }
         }
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod protected_paths;
 pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod sanitize;
+pub(crate) mod summary;
 pub(crate) mod users;
 pub(crate) mod values;
 

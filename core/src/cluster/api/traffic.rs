@@ -53,6 +53,8 @@ pub struct Row {
     pub urls: Vec<String>,
     /// `None` for an offline endpoint.
     pub access: Option<Vec<Text>>,
+    /// `access` in words. It is also `None` if the node runs 0.1.6.
+    pub audience: Option<String>,
     pub undeclared: bool,
     pub upstreams: u64,
     pub unavailable: u64,

@@ -110,7 +110,8 @@ fn reports_show_the_most_open_node() {
     let site = &mut Deployment::new(2);
     site.start(listener("acme-a", "public"));
     site.set_file(0, "[{endpoint: acme-a, users-file: users, public-paths: /hook}]");
-    assert_eq!(site.ok("GET /status/traffic/endpoints/acme-a", "")["access"], json!([]));
+    let row = site.ok("GET /status/traffic/endpoints/acme-a", "");
+    assert_eq!((&row["access"], &row["audience"]), (&json!([]), &json!("anyone")));
     let explained = site.ok("GET /status/access?url=https://acme-a.example.com", "");
     let [open, protected] = [0, 1].map(|at| &explained["addresses"][at]);
     assert_eq!((&open["audience"], &open["nodes"]), (&json!("anyone"), &json!(["n1"])));

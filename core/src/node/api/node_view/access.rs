@@ -1,5 +1,6 @@
 //! What the agents of an endpoint enforce themselves, for the status API and the list of problems.
 
+use crate::access::endpoints::summary::describe_audience;
 use crate::basics::prelude::*;
 use crate::cluster::api::Text;
 use crate::node::api::audience::{Agents, EffectiveAccess};
@@ -32,15 +33,15 @@ pub(in crate::node) trait AgentProtection {
 }
 
 impl<'a> EffectiveAccess<'a> {
-    /// Adds the agents' restrictions to those of the server, and names them for the status API. An
-    /// agent's restriction counts only if every agent that gets calls has it.
+    /// Adds the agents' restrictions to those of the server, and returns their names and their
+    /// summary. An agent's restriction counts only if every agent that gets calls has it.
     pub(in crate::node) fn describe(
         &self,
         key: &RouteKey,
         mut restrictions: Vec<Restriction>,
         is_partly_open: bool,
         agents: AgentRestrictions,
-    ) -> Vec<Text> {
+    ) -> (Vec<Text>, String) {
         let is_protected = !is_partly_open && !self.has_open_agent(key);
         // A path is public only if neither the server nor the agent requires credentials for it.
         let needs_credentials =
@@ -62,14 +63,22 @@ impl<'a> EffectiveAccess<'a> {
             }
         }
         let mut names: Vec<_> = restrictions.iter().map(|kind| kind.name().into()).collect();
-        if is_protected {
-            let is_tcp = key.protocol == Protocol::Tcp;
-            names.push(if is_tcp { Restriction::Private.name() } else { "agent" }.into());
+        let has_agent_credentials = is_protected && key.protocol != Protocol::Tcp;
+        if has_agent_credentials {
+            names.push("agent".into());
+        } else if is_protected {
+            names.push(Restriction::Private.name().into());
+            restrictions.push(Restriction::Private);
         }
         if has_public_paths {
             names.push(Restriction::PublicPaths.name().into());
+            restrictions.push(Restriction::PublicPaths);
         }
-        names
+        let mut summary = describe_audience(&restrictions, has_agent_credentials);
+        if restrictions.contains(&Restriction::Undeclared) {
+            summary += " (needs --public)";
+        }
+        (names, summary)
     }
 
     /// Iterates over the endpoints whose directory entry reports a protection that some of this

@@ -49,14 +49,17 @@ impl<'a> Writer<'a> {
         let agents = self.part.agents.of(self.node, endpoint);
         let state = endpoint_state(self.node, endpoint, activity);
         let diagnosis = activity.diagnose(state, self.part.slow);
+        let described = (upstreams > 0).then(|| {
+            let restrictions = self.part.server_restrictions(self.node, endpoint);
+            self.node.access().describe(endpoint, restrictions, is_partly_open, agents)
+        });
+        let (access, audience) = described.unzip();
         Row {
             endpoint: endpoint.id.as_str().into(),
             protocol: endpoint.protocol.name().into(),
             urls: self.node.public_urls(endpoint),
-            access: (upstreams > 0).then(|| {
-                let restrictions = self.part.server_restrictions(self.node, endpoint);
-                self.node.access().describe(endpoint, restrictions, is_partly_open, agents)
-            }),
+            access,
+            audience,
             undeclared: self.node.access().is_undeclared(endpoint),
             upstreams,
             unavailable: upstreams - available,

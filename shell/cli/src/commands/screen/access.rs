@@ -1,5 +1,6 @@
 //! Describes who can reach a listener.
 
+use pico_core::internal::rules::describe_audience;
 use pico_core::log_event::{ListenerAccess, Restriction};
 
 /// Returns the lines for a listener. `name` precedes each text, and may be empty.
@@ -27,7 +28,7 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
     if access.takes_over {
         let clients = describe_clients(service, access);
         return format!(
-            "nobody while another agent serves this name; then this one takes over for {clients}"
+            "nobody while another agent serves this name; then this one takes over, for: {clients}"
         );
     } else if access.standby {
         return "nobody: another agent has taken this name".into();
@@ -39,52 +40,38 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
     format!("{}{clients}", if varies { VARIES_BY_AGENT_MESSAGE } else { "" })
 }
 
+/// Returns the listener's audience, with advice if the user probably expects a wider one.
 fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     let has = |restriction| access.restrictions.contains(&restriction);
-    let is_raw = service.starts_with("tcp://") || service.starts_with("udp://");
-    if has(Restriction::Undeclared) && is_raw {
-        return "nobody while another agent serves this name with --public-port".into();
+    let is_tcp = service.starts_with("tcp://");
+    let is_udp = service.starts_with("udp://");
+    let mut restrictions = access.restrictions.clone();
+    // The agent's own protection leaves the other paths public.
+    if !access.protected_paths.is_empty() && !has(Restriction::Undeclared) {
+        restrictions.push(Restriction::PublicPaths);
     }
-    if has(Restriction::Undeclared) {
-        let exception = if has(Restriction::PublicPaths) { ", except for some paths" } else { "" };
-        return format!("nobody{exception}: {UNDECLARED_MESSAGE}");
-    }
-    if has(Restriction::Blocked) && service.starts_with("udp://") {
-        return UDP_NEEDS_PORT_MESSAGE.into();
-    }
-    if has(Restriction::Blocked) {
-        return "nobody: the server rejects every client of this listener".into();
-    }
-    let conditions = [
-        (has(Restriction::Private), "with your token (private)"),
-        (has(Restriction::Token) && !has(Restriction::Private), "with a token"),
-        (has(Restriction::Password), "with a password"),
-        (has(Restriction::Login), "with the login of an allowed account"),
-        (has(Restriction::Link), "with the private link"),
-        (has(Restriction::Certificate), "with a client certificate"),
-        (has(Restriction::Networks), "from the allowed networks"),
-        (has(Restriction::Local), "on the server's machine"),
-    ];
-    let conditions: Vec<_> =
-        conditions.iter().filter(|condition| condition.0).map(|condition| condition.1).collect();
-    let clients = if conditions.is_empty() {
-        "anyone who can reach the server".into()
+    let clients = describe_audience(&restrictions, false);
+    if has(Restriction::Undeclared) && (is_tcp || is_udp) {
+        format!("{clients} while another agent serves this name with --public-port")
+    } else if has(Restriction::Undeclared) {
+        format!("{clients}: {UNDECLARED_MESSAGE}")
+    } else if has(Restriction::Blocked) && is_udp {
+        format!("{clients}: {UDP_NEEDS_PORT_MESSAGE}")
+    } else if has(Restriction::Blocked) {
+        format!("{clients}: the server rejects every client of this listener")
+    } else if has(Restriction::Local) && !is_tcp {
+        format!("{clients}; add --public to admit anyone")
+    } else if access.restrictions.is_empty() {
+        format!("{clients} who can reach the server")
     } else {
-        format!("only clients {}", conditions.join(" and "))
-    };
-    let is_partial = has(Restriction::PublicPaths) || !access.protected_paths.is_empty();
-    let exempt = if is_partial && !conditions.is_empty() { ", except on public paths" } else { "" };
-    let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
-    let denied = if has(Restriction::Denylist) { "; some networks are denied" } else { "" };
-    let is_local_site = has(Restriction::Local) && !service.starts_with("tcp://");
-    let advice = if is_local_site { "; add --public to admit anyone" } else { "" };
-    format!("{clients}{exempt}{requests}{denied}{advice}")
+        clients
+    }
 }
 
 pub(super) const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, \
     --basic-auth or --allow (in a file: access.public: true)";
-const UDP_NEEDS_PORT_MESSAGE: &str = "nobody: this name needs a port (--public-port, pico port \
+const UDP_NEEDS_PORT_MESSAGE: &str = "this name needs a port (--public-port, pico port \
     add --udp, or the server's proxy.udp), and a rule with access: public if the server would require credentials";
-const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; this one admits ";
+const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; for this one: ";
 const SHARED_ENDPOINT_MESSAGE: &str = "another agent also serves this name, and may accept other \
     clients or passwords; unless that is intended, stop it or choose another name";

@@ -31,31 +31,8 @@ impl EndpointAccess {
     }
 }
 
-/// Describes who may connect, if the node has reported that.
-pub(super) fn describe_access(row: &Row) -> Option<String> {
-    let access = row.access.as_ref()?;
-    if access.iter().any(|name| name == "undeclared") {
-        let is_blocked = access.iter().any(|name| name == "blocked");
-        return Some(
-            if is_blocked { "nobody (needs --public)" } else { "only public paths" }.into(),
-        );
-    }
-    let names = access.iter().filter(|name| *name != "denylist").map(|name| match &**name {
-        "agent" => "agent's password, login or link",
-        "networks" => "some networks",
-        "local" => "the server's machine",
-        "requests" => "some requests",
-        "public_paths" => "public paths",
-        other => other,
-    });
-    let anyone = access.iter().all(|name| name == "denylist").then_some("anyone");
-    let has_denylist = access.iter().any(|name| name == "denylist");
-    let denied = if has_denylist { " (with a denylist)" } else { "" };
-    Some(anyone.into_iter().chain(names).collect::<Vec<_>>().join(" + ") + denied)
-}
-
 /// Returns the lines for the details of an endpoint.
 pub(super) fn detail_lines(row: &Row) -> Vec<(&'static str, String)> {
     let urls = row.urls.iter().map(|url| ("url", url.clone()));
-    urls.chain(describe_access(row).map(|text| ("access", text))).collect()
+    urls.chain(row.audience.clone().map(|text| ("access", text))).collect()
 }

@@ -16,7 +16,7 @@ import {
   tone,
 } from "./components.js";
 import { empty, h, soft } from "./dom.js";
-import { accessText, finding, offlineCause, publicLink } from "./endpoints.js";
+import { finding, offlineCause, publicLink } from "./endpoints.js";
 import { bytes, count, NONE, percent, plural, words } from "./format.js";
 import { diagnosis, FAILURE_COLUMNS } from "./requests.js";
 
@@ -90,8 +90,8 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
     h(
       "div",
       { class: "stack" },
-      row?.access &&
-        h("p", { class: "reach" }, row.urls.map(publicLink), soft(`Access: ${accessText(row)}`)),
+      row?.audience &&
+        h("p", { class: "reach" }, row.urls.map(publicLink), soft(`Access: ${row.audience}`)),
       outage
         ? diagnosis(tone(shownState), offlineCause(outage).message, offlineCause(outage).hint)
         : row &&

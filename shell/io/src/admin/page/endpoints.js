@@ -38,28 +38,6 @@ const ifActive =
   ({ traffic }) =>
     traffic.requests > 0 ? cell(traffic) : soft(NONE);
 
-const RESTRICTIONS = {
-  // The API does not report which of these credentials the agent requires.
-  agent: "agent's password, login or link",
-  networks: "some networks",
-  local: "the server's machine",
-  requests: "some requests",
-  public_paths: "public paths",
-};
-
-/** Describes who may connect to an online endpoint. */
-export function accessText({ access }) {
-  if (!access) return access;
-  if (access.includes("undeclared"))
-    return access.includes("blocked") ? "nobody (needs --public)" : "only public paths";
-  const names = access
-    .filter((name) => name !== "denylist")
-    .map((name) => RESTRICTIONS[name] ?? name);
-  return (
-    (names.join(" + ") || "anyone") + (access.includes("denylist") ? " (with a denylist)" : "")
-  );
-}
-
 export const publicLink = (url) =>
   /^https?:\/\//.test(url ?? "") && h("a", { href: url, target: "_blank", rel: "noreferrer" }, url);
 
@@ -116,7 +94,7 @@ const ENDPOINT_COLUMNS = [
     kind: "fluid wide",
     cell: (row) => [endpointLink(row.endpoint, row.protocol), detail(publicLink(row.urls?.[0]))],
   },
-  { label: "Access", kind: "fluid", cell: (row) => accessText(row) ?? soft(NONE) },
+  { label: "Access", kind: "fluid", cell: (row) => row.audience ?? soft(NONE) },
   {
     label: "State",
     sort: "state",
