@@ -21,7 +21,7 @@ pub mod admin {
     pub use crate::node::api::admin::Edit;
     pub use crate::node::api::admin::routes::parse_operation;
     pub use crate::node::api::admin::{Caller, Operation, Request, RequestId, Response};
-    pub use crate::node::api::cluster_query::{Job, Parameters};
+    pub use crate::node::api::query::{Job, Parameters};
     pub use crate::node::model::status::Renderer;
 }
 

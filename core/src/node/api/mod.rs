@@ -3,9 +3,9 @@
 
 pub(crate) mod admin;
 pub(super) mod audience;
-pub(crate) mod cluster_query;
 pub(crate) mod domains;
 pub(crate) mod management;
 pub(super) mod node_view;
 pub(crate) mod problems;
+pub(crate) mod query;
 pub(super) mod traffic;

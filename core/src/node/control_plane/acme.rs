@@ -7,7 +7,7 @@ use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind};
 use crate::node::api::admin::{RequestId, Response};
-use crate::node::api::cluster_query::QueryError;
+use crate::node::api::query::QueryError;
 use crate::node::message::{DriverRequest, ToAcme};
 use crate::node::model::certificates::{AcmeReport, RenewalReceipt};
 use crate::node::model::config::NodeConfig;

@@ -8,9 +8,9 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::node::api::admin::queries::{Action, Input};
 use crate::node::api::admin::{Operation, Request, Response};
-use crate::node::api::cluster_query::response::MissingNodes;
-use crate::node::api::cluster_query::{Answer, Context, Job};
 use crate::node::api::node_view::{ClusterView, NodeView};
+use crate::node::api::query::response::MissingNodes;
+use crate::node::api::query::{Answer, Context, Job};
 use crate::node::message::ToWorker;
 
 impl ControlPlane {

@@ -202,8 +202,8 @@ mod tests {
     use super::*;
     use crate::basics::id::{ConnIds, Side};
     use crate::node::api::admin::{Caller, Operation};
-    use crate::node::api::cluster_query::Job;
-    use crate::node::api::cluster_query::members::GossipQuery;
+    use crate::node::api::query::Job;
+    use crate::node::api::query::members::GossipQuery;
     use crate::node::control_plane::test_kit::address;
 
     const NOW: Instant = Instant::ZERO;

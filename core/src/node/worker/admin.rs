@@ -12,7 +12,7 @@ use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::to_u64;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::admin::{Request, RequestOrigin, Response};
-use crate::node::api::cluster_query::{Context, WorkerView};
+use crate::node::api::query::{Context, WorkerView};
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::Role;
 use crate::node::message::ToControlPlane;

@@ -14,7 +14,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::to_u64;
 use crate::interface::host::Port;
 use crate::interface::limit_hits::LimitHits;
-use crate::node::api::cluster_query::{TunnelPage, WorkerView};
+use crate::node::api::query::{TunnelPage, WorkerView};
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::model::counters::{Counters, LinkState};
 use crate::node::model::status::Paging;

@@ -6,7 +6,7 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::node::api::cluster_query::revocations::RevokeQuery;
+use crate::node::api::query::revocations::RevokeQuery;
 use crate::node::model::fair_shares::FairShares;
 use crate::node::model::status::Renderer;
 use crate::node::model::status::report::AdminPage;

@@ -9,9 +9,9 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::MissingReason;
 use crate::cluster::gossip::State;
-use crate::node::api::cluster_query::metrics::WorkerCounters;
-use crate::node::api::cluster_query::response::MissingNodes;
-use crate::node::api::cluster_query::{Job, QueryError};
+use crate::node::api::query::metrics::WorkerCounters;
+use crate::node::api::query::response::MissingNodes;
+use crate::node::api::query::{Job, QueryError};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::counters::Counters;
 
@@ -308,7 +308,7 @@ mod tests {
     use super::*;
     use crate::cluster::gossip::{NodeId, Settings};
     use crate::node::api::admin::Caller;
-    use crate::node::api::cluster_query::metrics::MetricsQuery;
+    use crate::node::api::query::metrics::MetricsQuery;
     use crate::node::model::status::Format;
 
     #[test]

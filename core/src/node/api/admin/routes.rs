@@ -11,20 +11,20 @@ use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::parse_certificate_name;
 use crate::node::api::admin::Edit;
 use crate::node::api::audience::ExplainQuery;
-use crate::node::api::cluster_query::endpoints::{EndpointQuery, EndpointsQuery};
-use crate::node::api::cluster_query::members::{GossipQuery, NodesQuery};
-use crate::node::api::cluster_query::metrics::MetricsQuery;
-use crate::node::api::cluster_query::revocations::{RevocationsQuery, RevokeQuery};
-use crate::node::api::cluster_query::tunnels::TunnelsQuery;
-use crate::node::api::cluster_query::{
-    Job, PART_PREFIX, Parameters, Query, QueryError, certificates, history, overview,
-    percent_decoded,
-};
 use crate::node::api::management::{
     Command, Handler, Purpose, audit, backup, checks_names, credentials, domains, nodes, ports,
     recovery, restore, rules, tenants, usage,
 };
 use crate::node::api::problems::Problems;
+use crate::node::api::query::endpoints::{EndpointQuery, EndpointsQuery};
+use crate::node::api::query::members::{GossipQuery, NodesQuery};
+use crate::node::api::query::metrics::MetricsQuery;
+use crate::node::api::query::revocations::{RevocationsQuery, RevokeQuery};
+use crate::node::api::query::tunnels::TunnelsQuery;
+use crate::node::api::query::{
+    Job, PART_PREFIX, Parameters, Query, QueryError, certificates, history, overview,
+    percent_decoded,
+};
 use crate::node::api::traffic;
 use crate::node::model::status::report::AdminPage;
 use crate::protocols::head::{Fields, RequestHead};

@@ -4,7 +4,7 @@ use super::transaction::PageRequest;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::node::api::cluster_query::Parameters;
+use crate::node::api::query::Parameters;
 use serde_json::{Value, json};
 
 /// The parameters of a request for a list of objects.

@@ -5,7 +5,7 @@ use crate::basics::reason::Reason;
 use crate::cluster::api::management::Warnings;
 use crate::cluster::management::Registry;
 use crate::node::api::admin::Response;
-use crate::node::api::cluster_query::QueryError;
+use crate::node::api::query::QueryError;
 use crate::proxy::local_response::{self, Reply};
 use core::fmt::Display;
 use serde::Serialize;

@@ -14,8 +14,8 @@ use crate::cluster::management::{
 use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
 use crate::node::api::admin::Request;
-use crate::node::api::cluster_query::Parameters;
 use crate::node::api::domains::Checker;
+use crate::node::api::query::Parameters;
 use crate::routing::PlainNames as _;
 use http::Method;
 use serde::Serialize;

@@ -9,7 +9,7 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management::Usage;
 use crate::cluster::management::{parse_tenant_name, usage};
 use crate::cluster::records::{Kind, Record};
-use crate::node::api::cluster_query::Parameters;
+use crate::node::api::query::Parameters;
 use crate::node::model::status::Paging;
 use crate::protocols::head::accept_quality;
 use crate::proxy::local_response::{self, Reply};

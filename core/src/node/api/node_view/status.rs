@@ -7,7 +7,7 @@ use crate::cluster::api::problems::Problem;
 use crate::cluster::api::status::{EndpointRow, Links, Node, Place};
 use crate::cluster::gossip::directory::Replica;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, State, View};
-use crate::node::api::cluster_query::overview::Health;
+use crate::node::api::query::overview::Health;
 use crate::node::api::traffic::millis;
 use crate::node::model::status::report::ControlPlaneMetrics;
 use crate::node::model::status::{GossipStatus, LISTED_NODES_MAX, NodeStatus};

@@ -6,7 +6,7 @@ use crate::basics::time::Instant;
 use crate::cluster::api::history::{Agent, Page, UnattributedEvent};
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
-use crate::node::api::cluster_query::Context;
+use crate::node::api::query::Context;
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
 pub(super) fn check_refused_connections(list: &mut List, history: &View<'_>, cx: &Context<'_>) {

@@ -6,9 +6,9 @@ use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::interface::resource_limit::ResourceLimit;
-use crate::node::api::cluster_query::{Context, WorkerView};
 use crate::node::api::management::summarize;
 use crate::node::api::node_view::NodeView;
+use crate::node::api::query::{Context, WorkerView};
 use crate::node::model::roster::{Absence, Takeover};
 use serde::{Deserialize, Serialize};
 

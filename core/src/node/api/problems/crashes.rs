@@ -4,8 +4,8 @@ use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::gossip::NodeId;
-use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
+use crate::node::api::query::Context;
 use crate::routing::TenantFilter;
 
 /// Adds the nodes that the history shows in a crash loop.

@@ -6,7 +6,7 @@ use crate::cluster::api::Text;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::interface::limit_hits::LimitHits;
 use crate::interface::resource_limit::ResourceLimit;
-use crate::node::api::cluster_query::Context;
+use crate::node::api::query::Context;
 use serde::{Deserialize, Serialize};
 
 /// The recent hits of one or more nodes, latest first.

@@ -3,7 +3,7 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
-use crate::node::api::cluster_query::WorkerView;
+use crate::node::api::query::WorkerView;
 use serde::{Deserialize, Serialize};
 
 /// The endpoints that have a tunnel whose token has an old key.

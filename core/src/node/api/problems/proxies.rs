@@ -3,7 +3,7 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
-use crate::node::api::cluster_query::{Context, WorkerView};
+use crate::node::api::query::{Context, WorkerView};
 use serde::{Deserialize, Serialize};
 
 /// For each endpoint, an allowlisted peer that forwards requests but is not a trusted proxy.

@@ -5,8 +5,8 @@ use super::sorted_page;
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Client, Clients};
-use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
+use crate::node::api::query::{Answer, Context, Parameters, Query, QueryError};
 use crate::routing::EndpointId;
 
 /// The query for the recent clients.

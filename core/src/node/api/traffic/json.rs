@@ -3,8 +3,8 @@
 use super::part::{TrafficPart, count_upstreams, endpoint_state};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
-use crate::node::api::cluster_query::Context;
 use crate::node::api::node_view::NodeView;
+use crate::node::api::query::Context;
 use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts, State};
 use crate::routing::RouteKey;
 

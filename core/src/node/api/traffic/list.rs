@@ -5,8 +5,8 @@ use super::part::{RankedEndpoint, Ranking, TrafficPart, matches_search, part_end
 use super::{compare_by_name, parse_choice, parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
-use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
+use crate::node::api::query::{Answer, Context, Parameters, Query, QueryError};
 use crate::proxy::traffic::{SortKey, State};
 use crate::routing::RouteKey;
 use core::cmp::Ordering;

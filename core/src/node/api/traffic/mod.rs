@@ -20,7 +20,7 @@ pub(in crate::node) use summary::SummaryQuery;
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::node::api::cluster_query::{Parameters, QueryError};
+use crate::node::api::query::{Parameters, QueryError};
 use crate::proxy::traffic::{STEP_SECONDS, STEPS};
 use crate::routing::RouteKey;
 use core::cmp::Ordering;

@@ -6,8 +6,8 @@ use super::{parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
-use crate::node::api::cluster_query::{Answer, Context, Parameters, Query, QueryError};
 use crate::node::api::node_view::NodeView;
+use crate::node::api::query::{Answer, Context, Parameters, Query, QueryError};
 use crate::proxy::traffic::{SortKey, State};
 
 /// The query for the cluster's traffic.

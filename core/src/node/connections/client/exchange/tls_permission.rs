@@ -4,7 +4,7 @@
 use super::admission::SuspendedRequest;
 use super::{ConnectionReuse, Exchange};
 use crate::basics::reason::Reason;
-use crate::node::api::cluster_query::Parameters;
+use crate::node::api::query::Parameters;
 use crate::node::connections::check::Check;
 use crate::node::connections::client::Client;
 use crate::protocols::head::RequestHead;
