@@ -73,7 +73,7 @@ impl ControlPlane {
         }
     }
 
-    fn finish_query(&mut self, request: &Arc<Request>, job: Job, missing: MissingNodes) {
+    fn finish_query(&mut self, request: &Request, job: Job, missing: MissingNodes) {
         let answer = job.finish(&self.view(), &self.query_context(request), missing);
         match answer {
             Answer::Response(response) => self.io.respond(request.id, response),

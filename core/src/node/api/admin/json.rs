@@ -43,7 +43,9 @@ mod tests {
     fn joined_object_has_all_fields_and_no_control_characters() {
         let first = encode(&json!({ "a": { "b": "\u{9b}\u{202e}\n" } })).unwrap();
         let second = encode(&json!({ "c": "é" })).unwrap();
-        let expected = "{\n  \"a\": {\n    \"b\": \"\\u009b\\u202e\\n\"\n  },\n  \"c\": \"é\"\n}\n";
-        assert_eq!(join(&first, &second), expected);
+        let joined = String::from_utf8(join(&first, &second).to_vec()).unwrap();
+        assert!(!joined.contains(['\u{9b}', '\u{202e}']), "{joined}");
+        let expected = json!({ "a": { "b": "\u{9b}\u{202e}\n" }, "c": "é" });
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&joined).unwrap(), expected);
     }
 }

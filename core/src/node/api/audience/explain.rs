@@ -97,10 +97,7 @@ impl Query for ExplainQuery {
 }
 
 impl ExplainQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let parse = |text: &str| {
             let has_scheme = text.contains("://");
             let url = if has_scheme { text.parse() } else { format!("name://{text}").parse() };

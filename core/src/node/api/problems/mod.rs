@@ -146,10 +146,7 @@ impl Problems {
     /// The query behind the metrics, which count the affected resources without naming them.
     pub(in crate::node) const UNNAMED: Self = Self { limit: 0 };
 
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = parameters.take_number("limit", 1..=to_u64(Paging::MOST))?;
         Ok(Self { limit: limit.map_or(NAMES_DEFAULT, to_usize) })
     }

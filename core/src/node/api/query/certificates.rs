@@ -54,10 +54,7 @@ impl Query for CertificatesQuery {
 }
 
 impl CertificatesQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let state = parameters.take("state");
         if state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
             let why = "parameter state: expected pending, valid, failing or expired";

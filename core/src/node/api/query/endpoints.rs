@@ -18,10 +18,7 @@ pub(in crate::node) struct EndpointsQuery(pub(in crate::node) Paging);
 pub(in crate::node) struct EndpointQuery(pub(in crate::node) EndpointId);
 
 impl EndpointsQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         parameters.take_paging(|id| id.parse::<EndpointId>().is_ok()).map(Self)
     }
 }

@@ -29,10 +29,7 @@ pub(in crate::node) struct OfflineQuery(OfflineFilter, Window);
 pub(in crate::node) struct AgentsQuery(AgentFilter, usize);
 
 impl EndpointQuery {
-    pub(in crate::node) fn parse(
-        rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         Ok(Self(rest.parse()?, parse_window(parameters)?))
     }
 }
@@ -50,10 +47,7 @@ impl Query for EndpointQuery {
 }
 
 impl UnattributedQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         parse_window(parameters).map(Self)
     }
 }
@@ -70,10 +64,7 @@ impl Query for UnattributedQuery {
 }
 
 impl OfflineQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let reason = parameters.take_with("reason", Cause::from_name)?;
         let filter = OfflineFilter { search: parameters.take("search"), reason };
         Ok(Self(filter, parse_window(parameters)?))
@@ -92,10 +83,7 @@ impl Query for OfflineQuery {
 }
 
 impl AgentsQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let network = |text: &str| {
             let address =
                 || text.parse().ok().map(|address: IpAddr| IpNet::from(address.to_canonical()));

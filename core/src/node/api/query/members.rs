@@ -18,10 +18,7 @@ pub(in crate::node) struct NodesQuery(pub(in crate::node) Paging);
 pub(in crate::node) struct GossipQuery;
 
 impl NodesQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         parameters.take_paging(|name| NodeId::parse(name.as_bytes()).is_ok()).map(Self)
     }
 }

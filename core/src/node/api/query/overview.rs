@@ -63,10 +63,7 @@ struct Row {
 impl Overview {
     pub(in crate::node) const ALL: Self = Self { limit: usize::MAX };
 
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         Ok(Self { limit: parameters.take_limit()? })
     }
 }

@@ -25,10 +25,7 @@ pub(in crate::node) struct RevokeQuery {
 }
 
 impl RevocationsQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let is_cursor = |text: &str| {
             Revocation::from_key(text.as_bytes()).is_some() || text.parse::<EndpointId>().is_ok()
         };

@@ -12,10 +12,7 @@ use crate::routing::AgentState;
 pub(in crate::node) struct TunnelsQuery(pub(in crate::node) Paging);
 
 impl TunnelsQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         parameters.take_paging(|cursor| parse_tunnel_cursor(cursor).is_some()).map(Self)
     }
 }

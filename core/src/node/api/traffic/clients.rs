@@ -17,10 +17,7 @@ pub(in crate::node) struct ClientsQuery {
 }
 
 impl ClientsQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=1_000)?.unwrap_or(100));
         Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
     }

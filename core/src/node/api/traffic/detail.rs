@@ -35,10 +35,7 @@ fn is_unused(part: &TrafficPart) -> bool {
 }
 
 impl DetailQuery {
-    pub(in crate::node) fn parse(
-        rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let id = rest.parse().ok().filter(EndpointId::is_public).ok_or(Reason::InvalidEndpoint)?;
         let protocol = parse_choice(
             parameters,

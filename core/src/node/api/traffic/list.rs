@@ -25,10 +25,7 @@ pub(in crate::node) struct ListQuery {
 }
 
 impl ListQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let states: [(&str, &[State]); 7] = [
             ("idle", &[State::Idle]),
             ("ok", &[State::Ok]),

@@ -26,10 +26,7 @@ pub(in crate::node) struct RequestTraceQuery {
 }
 
 impl FailuresQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=100)?.unwrap_or(20));
         Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
     }
@@ -60,10 +57,7 @@ impl Query for FailuresQuery {
 }
 
 impl RequestTraceQuery {
-    pub(in crate::node) fn parse(
-        rest: &str,
-        _parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, QueryError> {
         if !(1..=128).contains(&rest.len()) {
             return Err(QueryError::new(
                 Reason::InvalidQuery,

@@ -19,10 +19,7 @@ pub(in crate::node) struct SummaryQuery {
 }
 
 impl SummaryQuery {
-    pub(in crate::node) fn parse(
-        _rest: &str,
-        parameters: &mut Parameters,
-    ) -> Result<Self, QueryError> {
+    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=50)?.unwrap_or(10));
         Ok(Self { window_steps: parse_window(parameters)?, limit })
     }

@@ -24,8 +24,8 @@ impl Paging {
     /// for responses between nodes.
     pub(crate) const MOST: usize = 1_000;
 
-    /// Returns the items of the page, and the cursor for the next page if there is one. `items` must
-    /// yield, in order, all items after the previous page, or at least `limit + 1` of them.
+    /// Returns the items of the page, and the cursor for the next page if there is one. `items`
+    /// must yield, in order, all items after the previous page, or at least `limit + 1` of them.
     pub(crate) fn page<T>(
         &self,
         items: impl Iterator<Item = T>,
