@@ -194,7 +194,7 @@
   replace: "events.push(if member.state == State::Dead { Event::DuplicateId } else { Event::MemberChanged(member) });"
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: silence-is-not-gossiped
-  file: core/src/node/control_plane/routing/table.rs
+  file: core/src/routing/advertisement.rs
   find: has_silent.then_some(responsive)
   replace: has_silent.then_some(responsive).and(None)
   killed-by: { tests: [simulator::silence] }

@@ -7,7 +7,7 @@ use crate::protocols::head::Fields;
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub enum Protection {
+pub(crate) enum Protection {
     /// Like `Yield`, but the agent has no restrictions at all, and also yields to `Filtered`.
     Open,
     /// The agent requires no credentials, and yields to any agent that does.
@@ -65,7 +65,7 @@ impl Protection {
 /// Whom an agent without credentials means to serve. A call that the entry node has not
 /// checked needs an agent with credentials or with a declaration (`spec/precedence.md`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Declaration {
+pub(crate) enum Declaration {
     /// The agent has an allowlist.
     Networks,
     /// A TCP or UDP agent has an allowlist, and asks for a public port.

@@ -3,8 +3,7 @@
 //! The distance of an upstream is the round-trip time to its node, plus the distance from that node
 //! to the agent.
 
-use super::key::{RouteKey, ShortKey};
-use super::routes::{Routes, Target, Upstream};
+use super::routes::{Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -13,7 +12,7 @@ pub(crate) type NodeDistances = BTreeMap<InstanceId, Duration>;
 
 /// The part of a tunnel's round-trip time that counts as distance, in steps of 10 ms.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub struct AgentDistance(pub(crate) u32);
+pub(crate) struct AgentDistance(pub(crate) u8);
 
 /// The distances of one endpoint's upstreams. It is empty, and needs no allocation, if all are near.
 #[derive(Default, Debug)]
@@ -34,30 +33,7 @@ impl AgentDistance {
     pub(crate) const STEP: Duration = Duration::from_millis(10);
 
     pub(crate) fn to_duration(self) -> Duration {
-        Self::STEP.saturating_mul(self.0)
-    }
-}
-
-impl Routes {
-    /// Records the distance of the nearest agent behind `target`. Returns whether it has changed.
-    pub(crate) fn set_agent_distance(
-        &mut self,
-        key: &ShortKey,
-        target: Target,
-        distance: AgentDistance,
-    ) -> bool {
-        let steps = Some(distance.0).filter(|steps| *steps > 0);
-        self.agent_distances.set(key, target, steps) != steps
-    }
-
-    /// Returns a function that yields the distance of the nearest agent behind each target of
-    /// `endpoint`, or `None` if all agents are near their nodes.
-    pub(crate) fn agent_distances<'a>(
-        &'a self,
-        endpoint: &RouteKey,
-    ) -> Option<impl Fn(Target) -> AgentDistance + use<'a>> {
-        let targets = self.agent_distances.get(endpoint)?;
-        Some(|target| AgentDistance(targets.get(&target).copied().unwrap_or(0)))
+        Self::STEP.saturating_mul(self.0.into())
     }
 }
 

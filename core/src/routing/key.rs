@@ -5,8 +5,6 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::protocols::tcp::call::TransportProtocol;
 use alloc::borrow::Cow;
-use blake2::{Blake2s256, Digest as _};
-use data_encoding::HEXLOWER;
 
 /// The protocol that an endpoint serves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -45,11 +43,6 @@ pub struct RouteKey {
     /// The endpoint's ID, without a protocol prefix.
     pub id: EndpointId,
 }
-
-/// Identifies an endpoint after the prefix of a directory entry's name. This is the encoded routing
-/// key, or `~` and its digest if the key leaves no room for a prefix of four bytes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct ShortKey(pub(crate) EndpointId);
 
 impl Protocol {
     pub(crate) const ALL: [Self; 3] = [Self::Http, Self::Tcp, Self::Udp];
@@ -138,16 +131,6 @@ impl core::str::FromStr for RouteKey {
 
     fn from_str(text: &str) -> Result<Self, Reason> {
         text.parse().map(Self::decode)
-    }
-}
-
-impl ShortKey {
-    pub(crate) fn from_route_key(key: &RouteKey) -> Self {
-        let key = key.encode();
-        if key.0.len() + 4 <= BYTES_MAX {
-            return Self(key.into_owned());
-        }
-        Self(EndpointId(["~", &HEXLOWER.encode(&Blake2s256::digest(&*key.0))].concat().into()))
     }
 }
 

@@ -67,7 +67,7 @@
 //! Before Pico's workers call `choose`, they also narrow the candidates by health checks, outlier
 //! detection and distance.
 
-pub(crate) mod availability;
+pub(crate) mod advertisement;
 mod choose;
 mod distance;
 mod endpoint;
@@ -82,10 +82,9 @@ pub(crate) mod routes;
 mod selector;
 mod sessions;
 mod shortcuts;
-mod target_table;
 mod tenant_filter;
 
-pub(crate) use availability::{AgentState, EndpointAvailability};
+pub(crate) use advertisement::{Advertisement, AgentState, TunnelState};
 pub(crate) use choose::BUSY_DURATION;
 pub use choose::{FailedAttempt, Failure, Loads, choose};
 pub(crate) use distance::{AgentDistance, Distances, NodeDistances};
@@ -99,7 +98,6 @@ pub(crate) use endpoint::{
 pub(crate) use fast_failures::FastFailureTracker;
 pub use hosts::{HostError, Hosts};
 pub(crate) use hosts::{ManagedHosts, ServerNames};
-pub(crate) use key::ShortKey;
 pub use key::{Protocol, RouteKey};
 pub(crate) use outliers::{AttemptKind, AttemptOutcome, EjectionChange, OutlierDetector, Rank};
 pub use peers::PeerHealth;
@@ -107,6 +105,7 @@ pub use peers::PeerHealth;
 pub use peers::{Peer, Peers};
 pub use public_url::PublicUrl;
 pub(crate) use public_url::port_url;
+pub(crate) use routes::Route;
 pub use routes::{RouteChange, Routes, Target, Upstream};
 pub(crate) use selector::Selector;
 pub(crate) use sessions::LoadTag;

@@ -1,15 +1,14 @@
 //! The routing table. Workers share one immutable snapshot, which the control plane replaces on
 //! each change.
 
+use super::advertisement::Advertisement;
 use super::endpoint::EndpointId;
 use super::key::RouteKey;
 use super::shortcuts::Shortcuts;
-use super::target_table::TargetTable;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::shared_map::SharedMap;
-use core::ops::Bound;
 
 /// The target of a call: a local tunnel or another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -88,7 +87,43 @@ impl RouteChange {
     }
 }
 
-type Shard = BTreeMap<RouteKey, Arc<[Upstream]>>;
+/// The upstreams of one endpoint, and the advertisements of its targets.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Route<'a> {
+    pub(crate) upstreams: &'a [Upstream],
+    /// The advertisements that differ from the default, sorted by target. A target need not be an
+    /// upstream: it can also be a shortcut, or be on standby.
+    pub(crate) advertisements: &'a [(Target, Advertisement)],
+}
+
+impl Route<'_> {
+    pub(crate) fn advertisement(self, target: Target) -> Advertisement {
+        let index = self.advertisements.binary_search_by_key(&target, |(other, _)| *other);
+        let found = index.ok().and_then(|index| self.advertisements.get(index));
+        found.map(|(_, advertisement)| *advertisement).unwrap_or_default()
+    }
+
+    /// Returns the number of available tunnels behind `upstream`.
+    pub(crate) fn available_tunnels(self, upstream: Upstream) -> u32 {
+        self.advertisement(upstream.place).available_of(upstream.weight)
+    }
+
+    /// Returns `true` if any advertisement [affects the rank](Advertisement::affects_rank).
+    pub(crate) fn needs_ranking(self) -> bool {
+        self.advertisements.iter().any(|(_, advertisement)| advertisement.affects_rank())
+    }
+}
+
+/// The data of a [`Route`]. An entry that has only advertisements does not count as an endpoint.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Entry {
+    key: RouteKey,
+    upstreams: Arc<[Upstream]>,
+    advertisements: Arc<[(Target, Advertisement)]>,
+}
+
+/// Entries sorted by key. Most shards have so few that a B-tree's only node would be half empty.
+type Shard = Vec<Entry>;
 type Group = Vec<Arc<Shard>>;
 
 /// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
@@ -126,12 +161,8 @@ pub struct Routes {
     /// Direct tunnels from agents to this node that calls can use instead of the link to another
     /// node.
     pub(super) shortcuts: Arc<Shortcuts>,
-    /// The number of available tunnels behind each target that leads to paused or unhealthy agents.
-    pub(super) available: TargetTable,
-    /// The number of available and responsive tunnels behind each target that has silent ones.
-    pub(super) responsive: TargetTable,
-    /// The distance of the nearest agent behind each target, unless that agent is near its node.
-    pub(super) agent_distances: TargetTable,
+    /// The number of advertisements that report a silent tunnel.
+    silent_count: usize,
     /// The endpoints that have had a tunnel, according to the history. Only a node without a public
     /// URL needs them.
     pub(crate) served: SharedMap<()>,
@@ -145,26 +176,40 @@ impl Routes {
             groups: alloc::vec![group; FAN_OUT],
             endpoint_count: 0,
             shortcuts: Arc::default(),
-            available: TargetTable::default(),
-            responsive: TargetTable::default(),
-            agent_distances: TargetTable::default(),
+            silent_count: 0,
             served: SharedMap::default(),
         }
     }
 
     /// Returns the upstreams of an endpoint, or an empty slice if the endpoint is not in the table.
     pub fn upstreams(&self, key: &RouteKey) -> &[Upstream] {
-        self.shard(key.id.as_str()).get(key).map_or(&[], |upstreams| upstreams)
+        self.route(key).upstreams
+    }
+
+    /// Returns the route of an endpoint, which is empty if the endpoint is not in the table.
+    pub(crate) fn route(&self, key: &RouteKey) -> Route<'_> {
+        let shard = self.shard(key.id.as_str());
+        match position(shard, key).ok().and_then(|index| shard.get(index)) {
+            Some(Entry { upstreams, advertisements, .. }) => Route { upstreams, advertisements },
+            None => Route::default(),
+        }
+    }
+
+    /// Returns `true` if any endpoint has a silent tunnel on any node.
+    pub(crate) const fn has_silent_tunnels(&self) -> bool {
+        self.silent_count > 0
     }
 
     /// Returns whether an endpoint has an upstream for any protocol, or has had one.
     pub(crate) fn is_known(&self, id: &str) -> bool {
-        self.served.get(id).is_some() || self.shard(id).keys().any(|key| key.id.as_str() == id)
+        self.served.get(id).is_some()
+            || online_from(self.shard(id), 0).any(|entry| entry.key.id.as_str() == id)
     }
 
     /// Iterates over all endpoints and their upstreams. The order is deterministic, but not sorted.
     pub fn entries(&self) -> impl Iterator<Item = (&RouteKey, &[Upstream])> {
-        self.shards().flat_map(|shard| shard.iter()).map(|(key, upstreams)| (key, &**upstreams))
+        let entries = self.shards().flat_map(|shard| online_from(shard, 0));
+        entries.map(|entry| (&entry.key, &*entry.upstreams))
     }
 
     /// Iterates over the endpoint IDs that start with `prefix`, without a scan of the others.
@@ -175,7 +220,8 @@ impl Routes {
         let firsts = RouteKey::for_all_protocols(prefix);
         self.shards().filter(|shard| !shard.is_empty()).flat_map(move |shard| {
             firsts.clone().into_iter().flat_map(move |first| {
-                let keys = shard.range(first.clone()..).map(|(key, _)| key);
+                let start = shard.partition_point(|entry| entry.key < first);
+                let keys = online_from(shard, start).map(|entry| &entry.key);
                 keys.take_while(move |key| {
                     key.protocol == first.protocol && key.id.as_str().starts_with(first.id.as_str())
                 })
@@ -189,18 +235,18 @@ impl Routes {
         &'a self,
         after: Option<&RouteKey>,
     ) -> impl Iterator<Item = &'a RouteKey> + use<'a> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut heads = BTreeMap::new();
         for shard in self.shards() {
-            let mut rest = shard.range::<RouteKey, _>((from, Bound::Unbounded));
-            if let Some((key, _)) = rest.next() {
-                heads.insert(key, rest);
+            let start = shard.partition_point(|entry| Some(&entry.key) <= after);
+            let mut rest = online_from(shard, start);
+            if let Some(first) = rest.next() {
+                heads.insert(&first.key, rest);
             }
         }
         core::iter::from_fn(move || {
             let (key, mut rest) = heads.pop_first()?;
-            if let Some((next, _)) = rest.next() {
-                heads.insert(next, rest);
+            if let Some(next) = rest.next() {
+                heads.insert(&next.key, rest);
             }
             Some(key)
         })
@@ -222,17 +268,44 @@ impl Routes {
         let others = self.upstreams(key).iter().copied().filter(|held| held.place != target);
         let upstreams: Arc<[_]> =
             others.chain(weight.map(|weight| Upstream { place: target, weight })).collect();
+        self.edit(key, |entry| entry.upstreams = upstreams);
+    }
+
+    /// Replaces the advertisement of a target, which is independent of the target's upstream.
+    pub(crate) fn set_advertisement(&mut self, key: &RouteKey, target: Target, new: Advertisement) {
+        let route = self.route(key);
+        let old = route.advertisement(target);
+        let mut all = route.advertisements.to_vec();
+        all.retain(|(other, _)| *other != target);
+        if new != Advertisement::default() {
+            all.insert(all.partition_point(|(other, _)| *other < target), (target, new));
+        }
+        self.silent_count -= usize::from(old.responsive.is_some());
+        self.silent_count += usize::from(new.responsive.is_some());
+        self.edit(key, |entry| entry.advertisements = all.into());
+    }
+
+    /// Changes the entry of `key`, which exists only while it has contents.
+    fn edit(&mut self, key: &RouteKey, change: impl FnOnce(&mut Entry)) {
         let (group, shard) = shard_of(key.id.as_str());
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
-        self.endpoint_count -= shard.len();
-        if upstreams.is_empty() {
-            shard.remove(key);
-        } else {
-            shard.insert(key.clone(), upstreams);
+        let mut entry = match position(shard, key) {
+            Ok(index) => shard.remove(index),
+            Err(_) => Entry {
+                key: key.clone(),
+                upstreams: Arc::default(),
+                advertisements: Arc::default(),
+            },
+        };
+        self.endpoint_count -= usize::from(!entry.upstreams.is_empty());
+        change(&mut entry);
+        self.endpoint_count += usize::from(!entry.upstreams.is_empty());
+        if !entry.upstreams.is_empty() || !entry.advertisements.is_empty() {
+            shard.reserve_exact(1);
+            shard.insert(shard.partition_point(|other| other.key < *key), entry);
         }
-        self.endpoint_count += shard.len();
     }
 
     fn shard(&self, id: &str) -> &Shard {
@@ -252,10 +325,42 @@ impl Default for Routes {
     }
 }
 
+fn position(shard: &[Entry], key: &RouteKey) -> Result<usize, usize> {
+    shard.binary_search_by(|entry| entry.key.cmp(key))
+}
+
+/// Iterates over the entries of a shard that have an upstream, from the index `start`.
+fn online_from(shard: &[Entry], start: usize) -> impl Iterator<Item = &Entry> {
+    shard.iter().skip(start).filter(|entry| !entry.upstreams.is_empty())
+}
+
 /// Returns the index of an endpoint's group, and of its shard within that group.
 fn shard_of(id: &str) -> (usize, usize) {
     let fan = u64::try_from(FAN_OUT).expect("FAN fits in u64");
     let hash = fnv1a(id.as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");
     (below(hash / fan), below(hash))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advertisement_outlives_its_upstream_without_keeping_the_endpoint_online() {
+        let key: RouteKey = "shop".parse().unwrap();
+        let [first, second] = [1, 2].map(|node| Target::Node(InstanceId(node)));
+        let silent = Advertisement { responsive: Some(0), ..Advertisement::default() };
+        let mut routes = Routes::new();
+        routes.set_advertisement(&key, second, silent);
+        routes.update(&RouteChange::insert(key.clone(), second, 1));
+        routes.update(&RouteChange::remove(key.clone(), second));
+        assert_eq!(routes.route(&key).advertisement(first), Advertisement::default());
+        assert_eq!(routes.route(&key).advertisement(second), silent);
+        assert!(routes.has_silent_tunnels() && routes.is_empty() && !routes.is_known("shop"));
+        assert_eq!(routes.entries().count() + routes.keys_after(None).count(), 0);
+        assert_eq!(routes.ids_with_prefix(&key.id).count(), 0);
+        routes.set_advertisement(&key, second, Advertisement::default());
+        assert_eq!(routes, Routes::new());
+    }
 }

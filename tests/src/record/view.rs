@@ -247,7 +247,7 @@ pub const fn depends_on_time(message: &node::Message) -> bool {
         node::Message::ControlPlane(
             ToControlPlane::Traffic(_)
                 | ToControlPlane::History(_)
-                | ToControlPlane::AgentDistance { .. }
+                | ToControlPlane::TunnelState(..)
                 | ToControlPlane::Activity(_)
         )
     )

@@ -6,7 +6,7 @@ mod details;
 pub use crate::access::private_link::PrivateLink;
 pub use crate::basics::fault::{AuthSchemes, ProxyError, TlsError};
 pub use crate::protocols::protection::Restriction;
-pub use crate::routing::availability::AgentState;
+pub use crate::routing::advertisement::AgentState;
 pub use crate::routing::outliers::EjectionCause;
 pub use details::{
     ConnectionChange, Departure, DisconnectReason, HandshakeError, HealthFailure, JoinError,

@@ -20,7 +20,7 @@ use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{Call, Outcome, RoutingResult, UnsentBody};
 use crate::proxy::local_response::Reply;
 use crate::proxy::traffic::Sample;
-use crate::routing::{AgentDistance, AgentState, EndpointId, LoadTag, RouteKey, Target};
+use crate::routing::{EndpointId, LoadTag, RouteKey, Target, TunnelState};
 
 /// One connection of a worker. To add a kind of connection, implement this trait and add a variant
 /// to the worker's `Kind`.
@@ -224,12 +224,9 @@ pub(in crate::node) enum Action {
     BeginSession(Target, LoadTag),
     /// This target is full, or its agent cannot reach its service. Prefer other targets for a while.
     AvoidTarget(Target),
-    /// The agent of this tunnel, which serves the endpoint, has reported another state.
-    AgentStateChanged(RouteKey, AgentState),
-    /// The distance to the agent of this tunnel, which serves the endpoint, has been measured.
-    AgentDistanceChanged(RouteKey, AgentDistance),
-    /// The agent has reported its own restrictions, as the bits of an ACCESS frame.
-    AgentRestricted(u16),
+    /// The state of this tunnel for the endpoint: before [`AddUpstream`](Self::AddUpstream), and
+    /// after each change.
+    ReportTunnelState(RouteKey, Box<TunnelState>),
     /// Something has happened to an agent that belongs in the history.
     ReportHistory(Box<crate::node::connections::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
@@ -267,8 +264,6 @@ pub(in crate::node) enum Action {
     TunnelUnresponsive,
     /// The agent has responded after its tunnel was suspected to be dead.
     TunnelResponsive,
-    /// The agent of this tunnel, which serves `endpoint`, has gone silent or responds again.
-    TunnelSilence { endpoint: RouteKey, is_silent: bool },
     /// The tunnel has timed out, and stays open only for its TCP connections and upgraded calls.
     TunnelRetired,
     /// The outbound link to this node is open, and the peer has the expected instance ID.

@@ -19,7 +19,7 @@ use crate::node::api::domains::DomainRecords;
 use crate::node::message::{CertificateUpdate, ToControlPlane};
 use crate::node::model::directory_entry::DirectoryEntry;
 use crate::proxy::traffic::Batch;
-use crate::routing::{RouteChange, RouteKey, Target};
+use crate::routing::RouteKey;
 
 impl ControlPlane {
     #[expect(clippy::too_many_lines, reason = "one arm for each message")]
@@ -34,22 +34,10 @@ impl ControlPlane {
                     routing.on_shortcut(cx, &key, target, bypassed_node);
                 });
             }
-            ToControlPlane::AgentRestricted(target, restrictions) => {
+            ToControlPlane::TunnelState(key, target, state) => {
                 self.update_routing(|routing, cx| {
-                    routing.on_agent_restricted(cx, target, restrictions);
+                    routing.on_tunnel_state(cx, &key, target, &state)
                 });
-            }
-            ToControlPlane::AgentDeclared(target, declaration) => {
-                self.routing.on_agent_declared(target, declaration);
-            }
-            ToControlPlane::AgentState { endpoint, target, state } => {
-                self.signal(Signal::AgentState(endpoint, target, state));
-            }
-            ToControlPlane::AgentDistance { endpoint, target, distance } => {
-                self.signal(Signal::AgentDistance(endpoint, target, distance));
-            }
-            ToControlPlane::TunnelSilence { endpoint, target, is_silent } => {
-                self.signal(Signal::TunnelSilence { endpoint, target, is_silent });
             }
             ToControlPlane::LinkSilence { node, is_silent } => {
                 if is_silent {
@@ -189,7 +177,12 @@ impl ControlPlane {
     pub(super) fn on_cluster_event(&mut self, event: Event) {
         let now = self.io.now();
         match event {
-            Event::DirectoryChanged(node, entry) => self.on_directory_entry(node, entry),
+            Event::DirectoriesChanged(entries) => {
+                self.update_routing(|routing, cx| routing.on_peer_entries(cx, &entries));
+                for (node, entry) in entries {
+                    self.on_directory_entry(node, entry);
+                }
+            }
             Event::Records(input) => self.send_to_records(input),
             Event::WriteLockResponse(request, body) => self.on_write_lock_response(request, body),
             Event::PushResponse(push, node, body) => {
@@ -220,36 +213,8 @@ impl ControlPlane {
     /// Handles a change in the directory of another node.
     fn on_directory_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
         match entry {
-            DirectoryEntry::Route(key, tunnels) => {
-                let target = Target::Node(node);
-                let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
-                self.update_routing(|routing, cx| routing.on_remote_upstream(cx, &change));
-            }
-            DirectoryEntry::Available(key, count) => {
-                self.signal(Signal::PeerAvailable(key, node, count));
-            }
-            DirectoryEntry::Responsive(key, count) => {
-                self.signal(Signal::PeerResponsive(key, node, count));
-            }
-            DirectoryEntry::AgentDistance(key, distance) => {
-                self.signal(Signal::PeerDistance(key, node, distance));
-            }
-            DirectoryEntry::Protection(key, level) => {
-                self.update_routing(|routing, cx| routing.on_peer_protection(cx, key, node, level));
-            }
-            DirectoryEntry::Declaration(key, declaration) => {
-                self.update_routing(|routing, cx| {
-                    routing.on_peer_declaration(cx, key, node, declaration);
-                });
-            }
             DirectoryEntry::PlainName(tenant, name, is_set) => {
                 self.limiter.on_peer_plain_name(node, &tenant, &name, is_set);
-            }
-            DirectoryEntry::NameClaim(claim, is_set) => {
-                self.update_routing(|routing, cx| routing.on_peer_claim(cx, node, claim, is_set));
-            }
-            DirectoryEntry::NewestRun(name, run, is_set) => {
-                self.update_routing(|routing, cx| routing.on_peer_run(cx, node, name, run, is_set));
             }
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
@@ -267,8 +232,12 @@ impl ControlPlane {
                     self.send_to_records(copy);
                 }
             }
-            // A newer summary follows.
-            DirectoryEntry::Records(_, false) => {}
+            // A newer summary follows, and the routing has handled the other entries.
+            DirectoryEntry::Records(_, false)
+            | DirectoryEntry::Route(..)
+            | DirectoryEntry::Advertisement(..)
+            | DirectoryEntry::NameClaim(..)
+            | DirectoryEntry::NewestRun(..) => {}
         }
     }
 

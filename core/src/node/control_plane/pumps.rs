@@ -98,13 +98,6 @@ impl ControlPlane {
         if let Some(distances) = self.membership.gossip_mut().take_distances() {
             self.io.broadcast(&ToWorker::NodeDistances(Arc::new(distances)));
         }
-        // A batch of changes is sorted by name, so an open agent's route can precede the end of its
-        // predecessor's protection. Even a brief standby would displace other agents for good.
-        for event in &events {
-            if let Event::DirectoryChanged(node, DirectoryEntry::Protection(key, level)) = event {
-                self.routing.record_peer_protection(key.clone(), *node, *level);
-            }
-        }
         for event in events {
             self.on_cluster_event(event);
         }

@@ -33,12 +33,12 @@ use crate::node::api::query::Job;
 use crate::node::model::login;
 use crate::node::model::snapshot::Snapshot;
 use crate::protocols::head::RequestHead;
-use crate::protocols::protection::{AccessReport, Declaration, Protection, SharingTerms};
+use crate::protocols::protection::AccessReport;
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
-    AgentDistance, AgentState, EjectionChange, EndpointId, FailedAttempt, NodeDistances, Peers,
-    RouteChange, RouteKey, Routes, Target,
+    EjectionChange, EndpointId, FailedAttempt, NodeDistances, Peers, RouteChange, RouteKey, Routes,
+    Target, TunnelState,
 };
 
 /// Identifies a call by the worker and connection on which it arrived, and a serial number. Unique
@@ -52,20 +52,6 @@ pub struct CallId {
     /// The call's serial number: counted from 1 on a client connection, and the stream ID on a
     /// link.
     pub serial: u64,
-}
-
-/// What an agent states about itself that matters to other agents of its endpoint.
-#[derive(Clone, Debug)]
-pub struct AgentDeclaration {
-    pub(super) key: RouteKey,
-    pub(super) protection: Protection,
-    pub(super) audience: Option<Declaration>,
-    /// The agent's own restrictions, as the bits of its latest ACCESS frame.
-    pub(super) restrictions: u16,
-    pub(super) sharing: SharingTerms,
-    pub(super) instance: Option<u64>,
-    /// Whether the agent has requested access reports.
-    pub(super) wants_access_reports: bool,
 }
 
 /// A call for which an upstream has yet to be chosen.
@@ -125,28 +111,9 @@ pub enum ToControlPlane {
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
         bypassed_node: Option<InstanceId>,
     },
-    /// What the agent of a tunnel has stated. It precedes the message that adds the tunnel.
-    AgentDeclared(Target, AgentDeclaration),
-    /// The agent of a tunnel has reported its own restrictions, as the bits of an ACCESS frame.
-    AgentRestricted(Target, u16),
-    /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
-    AgentState {
-        /// The endpoint that the tunnel serves.
-        endpoint: RouteKey,
-        /// The tunnel.
-        target: Target,
-        /// The new state.
-        state: AgentState,
-    },
-    /// A worker has measured the distance to the agent of a local tunnel.
-    AgentDistance {
-        /// The endpoint that the tunnel serves.
-        endpoint: RouteKey,
-        /// The tunnel.
-        target: Target,
-        /// The new distance.
-        distance: AgentDistance,
-    },
+    /// The state of a local tunnel for this endpoint. The first report precedes the message that
+    /// adds the tunnel, and another follows each change.
+    TunnelState(RouteKey, Target, Box<TunnelState>),
     /// For logs and status queries: a worker has ejected or restored a target.
     Ejection(EjectionChange),
     /// A worker failed to connect to this node, or lost its link to it.
@@ -156,15 +123,6 @@ pub enum ToControlPlane {
         /// The other node.
         node: InstanceId,
         /// Whether one of the links is silent.
-        is_silent: bool,
-    },
-    /// A local tunnel has gone silent, or responds again.
-    TunnelSilence {
-        /// The endpoint that the tunnel serves.
-        endpoint: RouteKey,
-        /// The tunnel.
-        target: Target,
-        /// Whether the tunnel is silent.
         is_silent: bool,
     },
     /// A worker's shortcut has stopped responding.

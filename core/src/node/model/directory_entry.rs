@@ -3,30 +3,25 @@
 //! A directory maps names to weights, and the weight 0 removes a name. Everything but a route uses
 //! a reserved name, which nodes that do not know it only relay.
 
+mod advertisements;
+
+pub(in crate::node) use advertisements::DirectoryDecoder;
+
 use super::last_members::DiskId;
 use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::cluster::records::Summary;
 use crate::protocols::agent_run::AgentRun;
-use crate::protocols::protection::{Declaration, Protection};
-use crate::routing::{AgentDistance, Protocol, RouteKey, ShortKey};
+use crate::routing::{Advertisement, EndpointId, Protocol, RouteKey};
 
 /// A change to one entry of a node's directory. `None` and `false` remove the entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DirectoryEntry {
     /// The number of the node's tunnels for an endpoint, which gossip rounds down.
     Route(RouteKey, u32),
-    /// How many of those tunnels are available, unless all are (`spec/gossip.md`).
-    Available(ShortKey, Option<u32>),
-    /// How many of those tunnels are available and respond, if any is silent (`spec/gossip.md`).
-    Responsive(ShortKey, Option<u32>),
-    /// The distance of the nearest agent of those tunnels (`spec/gossip.md`).
-    AgentDistance(ShortKey, AgentDistance),
-    /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
-    Protection(ShortKey, Option<Protection>),
-    /// The widest declaration among the agents of those tunnels (`spec/precedence.md`).
-    Declaration(ShortKey, Option<Declaration>),
+    /// What else the node advertises about its tunnels for an endpoint.
+    Advertisement(RouteKey, Advertisement),
     /// This tenant has a tunnel for this plain name on the node (`spec/management.md`).
     PlainName(Arc<str>, String, bool),
     /// A machine serves a generated name through this node (`spec/precedence.md`).
@@ -73,30 +68,14 @@ pub enum BootstrapStage {
 }
 
 impl DirectoryEntry {
-    /// Returns the input that makes this change in the node's own directory.
-    pub fn encode(self) -> gossip::Input {
-        let name = |parts: &[&str]| parts.concat().parse().expect("the name is a valid ID");
+    /// Returns the inputs that make this change in the node's own directory. Gossip ignores those
+    /// that change nothing, and commits the others together.
+    pub fn encode(self) -> Vec<gossip::Input> {
         let (endpoint, upstreams) = match self {
             Self::Route(key, tunnels) => (key.encode().into_owned(), tunnels),
-            Self::Available(key, count) => (
-                name(&[AVAILABLE_PREFIX, key.0.as_str()]),
-                count.map_or(0, |count| count.saturating_add(1)),
-            ),
-            Self::Responsive(key, count) => (
-                name(&[RESPONSIVE_PREFIX, key.0.as_str()]),
-                count.map_or(0, |count| count.saturating_add(1)),
-            ),
-            Self::AgentDistance(key, distance) => {
-                (name(&[DISTANCE_PREFIX, key.0.as_str()]), distance.0)
+            Self::Advertisement(key, advertisement) => {
+                return advertisements::encode(&key, advertisement);
             }
-            Self::Protection(key, level) => (
-                name(&[PROTECTION_PREFIX, key.0.as_str()]),
-                encode_as_weight(&PROTECTION_LEVELS, level),
-            ),
-            Self::Declaration(key, declaration) => (
-                name(&[DECLARATION_PREFIX, key.0.as_str()]),
-                encode_as_weight(&DECLARATIONS, declaration),
-            ),
             Self::PlainName(tenant, endpoint, is_set) => {
                 (name(&[PLAIN_NAME_PREFIX, &tenant, ".", &endpoint]), is_set.into())
             }
@@ -116,29 +95,17 @@ impl DirectoryEntry {
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
             Self::Disk(disk, is_set) => (name(&[DISK_PREFIX, &disk.to_string()]), is_set.into()),
         };
-        gossip::Input::Serve { endpoint, upstreams }
+        vec![gossip::Input::Serve { endpoint, upstreams }]
     }
 
-    /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name.
+    /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name,
+    /// and for a part of an advertisement, which needs a `DirectoryDecoder`.
     pub fn decode(Op { endpoint, weight }: Op) -> Option<Self> {
         let key = RouteKey::decode(endpoint);
         let index = usize::from(weight).checked_sub(1);
         let name = key.id.as_str();
-        let after = |prefix| name.strip_prefix(prefix)?.parse().ok().map(ShortKey);
         Some(if key.id.is_public() || key.protocol != Protocol::Http {
             Self::Route(key, weight.into())
-        } else if let Some(key) = after(AVAILABLE_PREFIX) {
-            Self::Available(key, u32::from(weight).checked_sub(1))
-        } else if let Some(key) = after(RESPONSIVE_PREFIX) {
-            Self::Responsive(key, u32::from(weight).checked_sub(1))
-        } else if let Some(key) = after(DISTANCE_PREFIX) {
-            Self::AgentDistance(key, AgentDistance(weight.into()))
-        } else if let Some(key) = after(PROTECTION_PREFIX) {
-            Self::Protection(key, index.and_then(|at| PROTECTION_LEVELS.get(at).copied()))
-        } else if let Some(key) = after(DECLARATION_PREFIX) {
-            // An unknown declaration may be as wide as any.
-            let read = |at| DECLARATIONS.get(at).copied().unwrap_or(Declaration::Public);
-            Self::Declaration(key, index.map(read))
         } else if let Some(rest) = name.strip_prefix(PLAIN_NAME_PREFIX) {
             let (tenant, endpoint) = rest.split_once('.')?;
             Self::PlainName(tenant.into(), endpoint.into(), weight > 0)
@@ -170,16 +137,15 @@ impl DirectoryEntry {
     }
 }
 
+fn name(parts: &[&str]) -> EndpointId {
+    parts.concat().parse().expect("the name is a valid ID")
+}
+
 /// Returns the position of `value` in `all`, counted from 1, or 0 if it has none.
 fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
     (1..).zip(all).find(|(_, one)| Some(**one) == value).map_or(0, |(weight, _)| weight)
 }
 
-const AVAILABLE_PREFIX: &str = "~up.";
-const RESPONSIVE_PREFIX: &str = "~ok.";
-const DISTANCE_PREFIX: &str = "~ms.";
-const PROTECTION_PREFIX: &str = "~pw.";
-const DECLARATION_PREFIX: &str = "~to.";
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
 const RUN_PREFIX: &str = "~run.";
@@ -189,11 +155,6 @@ const OBJECT_SUPPORT_KEY: &str = "~objects.1";
 const BOOTSTRAP_KEY: &str = "~bootstrap";
 const STAGES: [BootstrapStage; 3] =
     [BootstrapStage::Searching, BootstrapStage::SeedsAnswered, BootstrapStage::Established];
-/// The protections in the order of their weights. The first stands for tunnels on standby.
-const PROTECTION_LEVELS: [Protection; 4] =
-    [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
-const DECLARATIONS: [Declaration; 3] =
-    [Declaration::Networks, Declaration::Public, Declaration::PortWithNetworks];
 const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
 
 #[cfg(test)]
@@ -206,29 +167,21 @@ mod tests {
     }
 
     fn encode(entry: Entry) -> Op {
-        let gossip::Input::Serve { endpoint, upstreams } = entry.encode() else { unreachable!() };
+        let Some(gossip::Input::Serve { endpoint, upstreams }) = entry.encode().pop() else {
+            unreachable!()
+        };
         Op { endpoint, weight: gossip::directory::weight_of(upstreams) }
     }
 
     #[test]
     fn entries_round_trip_through_their_encoding() {
         let [http, tcp]: [RouteKey; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
-        let protection = |level| Entry::Protection(ShortKey::from_route_key(&http), level);
         let summary = Summary { sequence: 1, digest: 0xab };
         let records = "~records.0000000000000001.00000000000000ab";
         for (entry, name, weight) in [
-            (Entry::Route(http.clone(), 3), "a", 3),
+            (Entry::Route(http, 3), "a", 3),
             (Entry::Disk(DiskId(0xab), true), "~disk.00000000000000ab", 1),
-            (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
-            (Entry::Available(ShortKey::from_route_key(&http), None), "~up.a", 0),
-            (Entry::Available(ShortKey::from_route_key(&tcp), Some(0)), "~up.~tcp~a", 1),
-            (Entry::Responsive(ShortKey::from_route_key(&http), Some(1)), "~ok.a", 2),
-            (Entry::AgentDistance(ShortKey::from_route_key(&http), AgentDistance(8)), "~ms.a", 8),
-            (protection(None), "~pw.a", 0),
-            (protection(Some(Protection::Unspecified)), "~pw.a", 1),
-            (protection(Some(Protection::Password)), "~pw.a", 2),
-            (protection(Some(Protection::Exclusive)), "~pw.a", 3),
-            (protection(Some(Protection::Filtered)), "~pw.a", 4),
+            (Entry::Route(tcp, 0), "~tcp~a", 0),
             (Entry::PlainName("ann".into(), "git".into(), true), "~pn.ann.git", 1),
             (Entry::Records(summary, false), records, 0),
             (Entry::Records(summary, true), records, 1),
@@ -238,20 +191,6 @@ mod tests {
         ] {
             assert_eq!(encode(entry.clone()), op(name, weight));
             assert_eq!(Entry::decode(op(name, weight)), Some(entry));
-        }
-    }
-
-    #[test]
-    fn keys_of_any_length_have_distinct_entries() {
-        for prefix in ["", "~tcp~"] {
-            for length in [6, 123, 124, 125, 128] {
-                let [this, other] = ["a", "b"].map(|last| {
-                    let key = format!("{prefix}{}{last}", "x".repeat(length - prefix.len() - 1));
-                    Entry::Available(ShortKey::from_route_key(&key.parse().unwrap()), Some(1))
-                });
-                assert_ne!(encode(this.clone()), encode(other));
-                assert_eq!(Entry::decode(encode(this.clone())), Some(this));
-            }
         }
     }
 

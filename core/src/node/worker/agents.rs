@@ -48,10 +48,6 @@ impl Worker {
         self.tunnels.add(conn, key.clone());
         self.reporter.count(Count::TunnelOpened);
         self.with_authorizer(|authorizer, cx| authorizer.track_tunnel(cx, conn, &key.id));
-        let target = self.io.tunnel(conn);
-        if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {
-            self.io.send_to_control_plane(ToControlPlane::AgentDeclared(target, declaration));
-        }
         if let Some(instance) = bypassed_node {
             let peer = self.router.peers().get(&instance);
             let node = peer.map_or_else(|| format!("{:016x}", instance.0), |peer| peer.id.clone());
@@ -59,7 +55,7 @@ impl Worker {
             return self.shortcuts.add(&mut self.io, conn, shortcut, instance);
         }
         tunnels::send_urls(&self.io, &mut self.conns, conn, &key);
-        let change = RouteChange::insert(key, target, 1);
+        let change = RouteChange::insert(key, self.io.tunnel(conn), 1);
         self.io.send_to_control_plane(ToControlPlane::UpstreamChanged(change));
         let node_count = tunnels::node_count(self.router.peers());
         if node_count > 1 {

@@ -70,20 +70,9 @@ impl Worker {
             Action::RemoveUpstream(endpoint, reason) => {
                 self.remove_upstream(conn, endpoint, reason);
             }
-            Action::AgentRestricted(restrictions) => {
+            Action::ReportTunnelState(key, state) => {
                 let target = self.io.tunnel(conn);
-                self.io
-                    .send_to_control_plane(ToControlPlane::AgentRestricted(target, restrictions));
-            }
-            Action::AgentStateChanged(endpoint, state) => {
-                let target = self.io.tunnel(conn);
-                let message = ToControlPlane::AgentState { endpoint, target, state };
-                self.io.send_to_control_plane(message);
-            }
-            Action::AgentDistanceChanged(endpoint, distance) => {
-                let target = self.io.tunnel(conn);
-                let message = ToControlPlane::AgentDistance { endpoint, target, distance };
-                self.io.send_to_control_plane(message);
+                self.io.send_to_control_plane(ToControlPlane::TunnelState(key, target, state));
             }
             Action::ReportHistory(report) => {
                 let holder_of = |token: &_| self.authorizer.cached_principal(Port::Upstream, token);
@@ -99,11 +88,6 @@ impl Worker {
             Action::TunnelResponsive => {
                 let target = self.io.tunnel(conn);
                 self.io.send_to_control_plane(ToControlPlane::ClearSuspicion(target));
-            }
-            Action::TunnelSilence { endpoint, is_silent } => {
-                let target = self.io.tunnel(conn);
-                let message = ToControlPlane::TunnelSilence { endpoint, target, is_silent };
-                self.io.send_to_control_plane(message);
             }
             Action::TunnelRetired => self.retire_tunnel(conn),
             Action::LinkUp(instance) => self.on_link_up(instance),
@@ -310,14 +294,11 @@ impl Worker {
             | Action::ConnectTcp(_)
             | Action::AddUpstream(..)
             | Action::RemoveUpstream(..)
-            | Action::AgentStateChanged(..)
-            | Action::AgentDistanceChanged(..)
-            | Action::AgentRestricted(_)
+            | Action::ReportTunnelState(..)
             | Action::ReportHistory(_)
             | Action::AgentReturned(_)
             | Action::TunnelUnresponsive
             | Action::TunnelResponsive
-            | Action::TunnelSilence { .. }
             | Action::TunnelRetired
             | Action::LinkSilenceChanged(_)
             | Action::LinkUp(_)

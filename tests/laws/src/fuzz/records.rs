@@ -28,7 +28,7 @@ pub(super) fn packets(data: &[u8]) {
     }
     let decode = |endpoint, weight| DirectoryEntry::decode(Op { endpoint, weight });
     if let Some(entry) = EndpointId::parse(data).ok().and_then(|name| decode(name, 1)) {
-        let Input::Serve { endpoint, upstreams: 1 } = entry.clone().encode() else {
+        let Some(Input::Serve { endpoint, upstreams: 1 }) = entry.clone().encode().pop() else {
             panic!("{entry:?} has changed its weight");
         };
         assert_eq!(decode(endpoint, 1), Some(entry));

@@ -10,11 +10,10 @@ use pico_core::head::ResponseHead;
 use pico_core::host::{Input, Port};
 use pico_core::id::{StreamId, WorkerId};
 use pico_core::internal::server::ToControlPlane;
-use pico_core::log_event::AgentState;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{RouteChange, Target};
-use pico_core::rpc::{Reset, StreamEvent};
+use pico_core::rpc::{self, Reset, StreamEvent};
 use pico_core::{Machine as _, Reason};
 use pico_io::sys::clock::Clock;
 use pico_support::scrape;
@@ -166,7 +165,7 @@ fn pick(object: &Value, fields: &[&str]) -> Value {
 
 #[test]
 fn traffic_status_distinguishes_dead_slow_and_failing_services() {
-    let mut site = Site::new(&["fine", "dead", "slow", "broken", "missing", "paused", "quiet"]);
+    let mut site = Site::new(&["fine", "dead", "slow", "broken", "missing", "quiet"]);
     site.serve("fine", 200, 3);
     site.serve("missing", 404, 1);
     site.serve("broken", 500, 2);
@@ -175,8 +174,8 @@ fn traffic_status_distinguishes_dead_slow_and_failing_services() {
     let stream = site.called();
     site.pass(2 * SECOND);
     site.say(stream, head(200, true));
-    let (endpoint, target) = ("paused".parse().unwrap(), site.target());
-    site.tell(ToControlPlane::AgentState { endpoint, target, state: AgentState::Paused });
+    let mut paused = Agent::online(&mut site.rig, 0, "paused");
+    paused.tell(&mut site.rig, rpc::Input::Paused(true));
 
     let all = site.get("/status/traffic");
     assert_eq!(column(&all["attention"], "endpoint"), json!(["broken", "dead", "paused", "slow"]));

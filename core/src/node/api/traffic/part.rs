@@ -305,9 +305,9 @@ pub(super) fn endpoint_state(node: &NodeView<'_>, key: &RouteKey, activity: &Act
 
 /// Returns the number of an endpoint's upstreams, and of those that are available.
 pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream]) -> (u64, u64) {
-    let available = routes.availability(key);
+    let route = routes.route(key);
     let total = all.iter().map(|one| u64::from(one.weight)).sum();
-    (total, all.iter().map(|one| u64::from(available.available_tunnels(*one))).sum())
+    (total, all.iter().map(|one| u64::from(route.available_tunnels(*one))).sum())
 }
 
 fn own_restrictions(node: &NodeView<'_>, key: &RouteKey) -> Vec<Restriction> {

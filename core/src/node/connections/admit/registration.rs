@@ -15,7 +15,7 @@ use crate::protocols::tcp::{PRIVATE_REGISTRATION_SUFFIX, REGISTRATION_SUFFIX};
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::udp;
-use crate::routing::{EndpointId, Protocol, RouteKey};
+use crate::routing::{EndpointId, Protocol, RouteKey, TunnelState};
 use core::net::IpAddr;
 use core::time::Duration;
 
@@ -45,22 +45,10 @@ pub(in crate::node) struct AgentOrigin {
     pub(in crate::node) listener_digest: Option<Digest>,
     /// How long the agent had been running when it registered.
     pub(in crate::node) uptime: Option<Duration>,
-    pub(in crate::node) protection: Protection,
-    pub(in crate::node) audience: Option<Declaration>,
-    /// The agent's own restrictions, as the bits of its latest ACCESS frame.
-    pub(in crate::node) restrictions: u16,
-    pub(in crate::node) sharing: SharingTerms,
-    /// Whether the agent has requested access reports.
-    pub(in crate::node) wants_access_reports: bool,
-}
-
-impl AgentOrigin {
-    /// Returns whether the agent may receive the calls that the entry node has not checked.
-    pub(in crate::node) fn is_declared(&self, protocol: Protocol) -> bool {
-        self.audience
-            .is_some_and(|declaration| declaration.admits_unchecked(protocol == Protocol::Http))
-            || self.protection >= Protection::Password
-    }
+    /// Whether the agent may receive the calls that the entry node has not checked.
+    pub(in crate::node) is_declared: bool,
+    /// The tunnel's state, which starts with what the handshake states.
+    pub(in crate::node) state: TunnelState,
 }
 
 impl Admission {
@@ -108,32 +96,37 @@ impl Admission {
         if self.snapshot.login.is_some() {
             crate::access::login::wire::announce_support(&mut response.fields);
         }
-        let mut sharing = SharingTerms::from_headers(&request.head.fields);
-        let audience =
-            Declaration::from_headers(&request.head.fields, key.protocol == Protocol::Http);
-        // A grant must not come back when a protected agent stops.
-        sharing.is_displacement_final = true;
         response
             .fields
             .push(protection::SECURITY_LEVEL_HEADER.as_bytes(), protection::SECURITY_LEVEL);
+        let protection = match (is_private, key.protocol) {
+            (true, _) => Protection::Exclusive,
+            (false, Protocol::Tcp | Protocol::Udp) => {
+                Protection::from_filter_header(&request.head.fields).unwrap_or_default()
+            }
+            (false, Protocol::Http) => http_protection(&request.head),
+        };
+        let is_http = key.protocol == Protocol::Http;
+        let declaration = Declaration::from_headers(&request.head.fields, is_http);
+        let agent_report = AgentReport::read(&request.head.fields);
+        let state = TunnelState {
+            protection,
+            declaration,
+            sharing: SharingTerms::from_headers(&request.head.fields),
+            instance: agent_report.instance,
+            wants_access_reports,
+            ..TunnelState::default()
+        };
         let origin = AgentOrigin {
             address: self.proxies().client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
-            agent_report: AgentReport::read(&request.head.fields),
+            agent_report,
             private: is_private,
             listener_digest: Secret::from_headers(&request.head.fields).map(Secret::digest),
             uptime: DurationHeaderName::Uptime.read(&request.head.fields),
-            protection: match (is_private, key.protocol) {
-                (true, _) => Protection::Exclusive,
-                (false, Protocol::Tcp | Protocol::Udp) => {
-                    Protection::from_filter_header(&request.head.fields).unwrap_or_default()
-                }
-                (false, Protocol::Http) => http_protection(&request.head),
-            },
-            audience,
-            restrictions: 0,
-            sharing,
-            wants_access_reports,
+            is_declared: protection >= Protection::Password
+                || declaration.is_some_and(|declaration| declaration.admits_unchecked(is_http)),
+            state,
         };
         Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })
     }

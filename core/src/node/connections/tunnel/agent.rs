@@ -32,9 +32,9 @@ use crate::node::api::traffic::millis;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
-use crate::node::message::{AgentDeclaration, CallId};
+use crate::node::message::CallId;
 use crate::protocols::http1::server as http1;
-use crate::protocols::protection::{AccessReport, Protection, Restriction};
+use crate::protocols::protection::{AccessReport, Restriction};
 use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, outage_grace::OutageGrace, stage::Stage};
 use crate::routing::{AgentState, EndpointId, RouteKey};
@@ -169,30 +169,9 @@ impl AgentConnection {
         }
     }
 
-    /// Returns what the agent has stated in its handshake, if anything.
-    pub(in crate::node) fn declaration(&self) -> Option<AgentDeclaration> {
-        let Registration { key, origin, .. } = self.registration.as_deref()?;
-        let has_stated = origin.wants_access_reports
-            || origin.protection != Protection::Unspecified
-            || origin.audience.is_some()
-            || origin.sharing.machine.is_some();
-        has_stated.then(|| AgentDeclaration {
-            key: key.clone(),
-            protection: origin.protection,
-            audience: origin.audience,
-            restrictions: origin.restrictions,
-            sharing: origin.sharing,
-            instance: origin.agent_report.instance,
-            wants_access_reports: origin.wants_access_reports,
-        })
-    }
-
     /// Returns whether the agent receives the calls that the entry node has not checked.
     pub(in crate::node) fn is_declared(&self) -> bool {
-        let Some(Registration { key, origin, .. }) = self.registration.as_deref() else {
-            return false;
-        };
-        origin.is_declared(key.protocol)
+        self.registration.as_ref().is_some_and(|registration| registration.origin.is_declared)
     }
 
     pub(in crate::node) fn is_private(&self) -> bool {
@@ -319,16 +298,16 @@ impl AgentConnection {
             && let Some(report) = tunnel.take_access()
         {
             let restrictions = Restriction::to_bits(&report.restrictions);
-            if core::mem::replace(&mut registration.origin.restrictions, restrictions)
-                != restrictions
-            {
-                self.actions.push_back(Action::AgentRestricted(restrictions));
+            if restrictions != registration.origin.state.restrictions {
+                registration.origin.state.set_restrictions(restrictions);
+                self.actions.push_back(registration.state_report());
             }
         }
         if !registration.is_serving {
             registration.reported_state = ReportedState::default();
         } else if registration.reported_state.update(now, state) {
-            self.actions.push_back(Action::AgentStateChanged(registration.key.clone(), state));
+            registration.origin.state.health = state;
+            self.actions.push_back(registration.state_report());
             self.report_change(TunnelChange::State(state));
         }
     }
@@ -348,6 +327,7 @@ impl AgentConnection {
                 registration.agent_identity = Some(agent);
                 let endpoint = registration.key.clone();
                 let event = registration.serving_log_event(self.peer);
+                self.actions.push_back(registration.state_report());
                 self.actions.push_back(Action::AddUpstream(endpoint, registration.bypassed_node));
                 self.actions.push_back(Action::log(event));
                 self.report_opened();
@@ -386,8 +366,8 @@ impl AgentConnection {
         match min_rtt.and_then(|rtt| registration.distance.on_round_trip(rtt)) {
             Some(Measurement::Repeat) => self.stage.handle_rpc_input(now, rpc::Input::Ping),
             Some(Measurement::Report(distance)) => {
-                let endpoint = registration.key.clone();
-                self.actions.push_back(Action::AgentDistanceChanged(endpoint, distance));
+                registration.origin.state.distance = distance;
+                self.actions.push_back(registration.state_report());
             }
             None => {}
         }

@@ -41,7 +41,7 @@ impl DistanceMeter {
 fn to_distance(rtt: Duration) -> AgentDistance {
     let steps =
         rtt.saturating_sub(ACCESS_NETWORK_RTT).as_millis() / AgentDistance::STEP.as_millis();
-    AgentDistance(weight_of(steps.try_into().unwrap_or(u32::MAX)).into())
+    AgentDistance(weight_of(steps.try_into().unwrap_or(u32::MAX)))
 }
 
 /// The round-trip time that DSL, cable or a mobile network can add within a region.

@@ -10,6 +10,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::AgentOrigin;
+use crate::node::connections::connection::Action;
 use crate::node::model::access::Lease;
 use crate::protocols::checked;
 use crate::protocols::head::Fields;
@@ -84,7 +85,7 @@ impl Registration {
             None => checked::mark(fields, false),
             Some(false) => {}
         }
-        self.origin.is_declared(self.key.protocol)
+        self.origin.is_declared
     }
 
     /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of
@@ -128,6 +129,11 @@ impl Registration {
             self.response_deadline = Some(now + self.ping_timeout());
         }
         self.is_serving && self.response_deadline.is_some_and(|due| due <= now)
+    }
+
+    /// Returns the action that reports the tunnel's state to the control plane.
+    pub(super) fn state_report(&self) -> Action {
+        Action::ReportTunnelState(self.key.clone(), Box::new(self.origin.state))
     }
 
     /// Returns the event to log when the tunnel starts serving.

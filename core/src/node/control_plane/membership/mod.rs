@@ -27,7 +27,7 @@ use crate::interface::log_event::{Departure, HandshakeError, LogEvent};
 use crate::node::api::admin::{RequestId, Response};
 use crate::node::message::{Message, ToWorker};
 use crate::node::model::config::NodeConfig;
-use crate::node::model::directory_entry::DirectoryEntry;
+use crate::node::model::directory_entry::{DirectoryDecoder, DirectoryEntry};
 use crate::node::model::roster::{SILENCE, Takeover};
 use crate::protocols::http1::client;
 use crate::routing::{Peer, PeerHealth, Peers};
@@ -42,6 +42,7 @@ use seeds::{Seeds, WARN_INTERVAL_MIN};
 #[derive(Debug)]
 pub(super) struct Membership {
     gossip: Gossip,
+    decoder: DirectoryDecoder,
     peers: Peers,
     peer_requests: ConnMap<PeerRequest>,
     reachability: Reachability,
@@ -78,8 +79,8 @@ pub(super) struct Membership {
 /// An event from gossip that the control plane must handle.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// Another node's directory has changed.
-    DirectoryChanged(InstanceId, DirectoryEntry),
+    /// These entries of other nodes' directories have changed together.
+    DirectoriesChanged(Vec<(InstanceId, DirectoryEntry)>),
     /// An input for the node's records.
     Records(records::Input),
     /// The response body for a request for the write lock, unless the request failed.
@@ -122,6 +123,7 @@ impl Membership {
         let seeds = Seeds::new(now, config.seeds.clone());
         Self {
             gossip,
+            decoder: DirectoryDecoder::default(),
             peers: Peers::new(),
             peer_requests: ConnMap::new(),
             reachability: Reachability::default(),
@@ -155,7 +157,18 @@ impl Membership {
 
     /// Changes an entry in this node's gossip directory.
     pub(super) fn advertise(&mut self, now: Instant, entry: DirectoryEntry) {
-        self.gossip.handle(now, entry.encode());
+        if let DirectoryEntry::Route(key, tunnels) = &entry {
+            let me = self.gossip.me().boot;
+            let directory_of = |node| self.gossip.directory(node);
+            let revealed =
+                self.decoder.track_key(me, key, *tunnels > 0, &self.peers, &directory_of);
+            if !revealed.is_empty() {
+                self.pending_events.push(Event::DirectoriesChanged(revealed));
+            }
+        }
+        for input in entry.encode() {
+            self.gossip.handle(now, input);
+        }
     }
 
     /// Handles another node's gossip sync request, which has arrived on the connection `by`.
@@ -310,11 +323,13 @@ impl Membership {
                     events.push(Event::MemberChanged(member));
                 }
                 gossip::Action::Serves { boot: instance, changes } => {
-                    for entry in changes.into_iter().filter_map(DirectoryEntry::decode) {
-                        self.peers_have_records |=
-                            matches!(entry, DirectoryEntry::Records(_, true));
-                        events.push(Event::DirectoryChanged(instance, entry));
-                    }
+                    let directory_of = |node| self.gossip.directory(node);
+                    let entries =
+                        self.decoder.decode(instance, changes, &self.peers, &directory_of);
+                    self.peers_have_records |= entries
+                        .iter()
+                        .any(|(_, entry)| matches!(entry, DirectoryEntry::Records(_, true)));
+                    events.push(Event::DirectoriesChanged(entries));
                 }
                 gossip::Action::Ready { complete } if self.peers_have_records => {
                     self.awaiting_records = Some(complete);

@@ -1,7 +1,5 @@
-//! The signals by which calls avoid unavailable, silent or distant agents and failing services.
-//!
-//! The states of this node's tunnels go to the workers in the routes, and to the other nodes as one
-//! summary per endpoint. The workers' ejections are only reported to operators.
+//! Reports unavailable or silent agents, lost links and failing services to operators and workers.
+//! The workers' routers decide which targets the calls avoid.
 
 use super::table::Table;
 use super::{Action, Actions, Context};
@@ -14,18 +12,12 @@ use crate::node::message::ToWorker;
 use crate::node::model::status::entries::{AvoidedUpstreams, TunnelHealth};
 use crate::node::model::status::report::HealthMetrics;
 use crate::routing::{
-    AgentDistance, AgentState, EjectionChange, Peers, RouteKey, Routes, ShortKey, Target, Upstream,
+    AgentState, EjectionChange, Peers, RouteKey, Routes, Target, TunnelState, Upstream,
 };
 
-/// A report that makes an upstream more or less suitable for calls.
+/// A worker's observation about a target, for the other workers or for operators.
 #[derive(Debug)]
 pub(in crate::node::control_plane) enum Signal {
-    /// The agent of a local tunnel has reported its state.
-    AgentState(RouteKey, Target, AgentState),
-    /// A worker has measured the distance to the agent of a local tunnel.
-    AgentDistance(RouteKey, Target, AgentDistance),
-    /// A local tunnel has gone silent, or responds again.
-    TunnelSilence { endpoint: RouteKey, target: Target, is_silent: bool },
     /// A worker's links to a node have gone silent, or respond again.
     LinkSilence { node: InstanceId, is_silent: bool },
     /// A worker has failed to connect to a node, or has lost its link.
@@ -34,12 +26,6 @@ pub(in crate::node::control_plane) enum Signal {
     Busy(Target),
     /// A worker's ejection has started, continues or has ended.
     Ejection(EjectionChange),
-    /// How many of another node's tunnels are available, unless all are.
-    PeerAvailable(ShortKey, InstanceId, Option<u32>),
-    /// How many of another node's tunnels are available and respond, unless none is silent.
-    PeerResponsive(ShortKey, InstanceId, Option<u32>),
-    /// The distance from another node to its nearest usable agent.
-    PeerDistance(ShortKey, InstanceId, AgentDistance),
 }
 
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
@@ -50,7 +36,7 @@ pub(super) struct Health {
     /// reports nothing once it has no more calls for the endpoint.
     ejected_until: BTreeMap<(RouteKey, Target), Instant>,
     /// When each ejected target last failed, unless its agents or their states have changed since.
-    failed_at: BTreeMap<(ShortKey, Target), Instant>,
+    failed_at: BTreeMap<(RouteKey, Target), Instant>,
     /// When expired ejections were last removed.
     last_pruned_at: Option<Instant>,
     /// The total number of ejections.
@@ -62,35 +48,10 @@ impl Health {
         &mut self,
         cx: &Context<'_>,
         signal: Signal,
-        table: &mut Table,
+        table: &Table,
         out: &mut Actions,
     ) {
         match signal {
-            Signal::AgentState(endpoint, target, state) => {
-                self.set_agent_state(&endpoint, target, state, table, out);
-                let endpoint = endpoint.encode().into_owned();
-                let upstream = target_name(target, cx.peers);
-                out.push_back(Action::Log(LogEvent::AgentStateChanged {
-                    endpoint,
-                    upstream,
-                    state,
-                }));
-            }
-            Signal::AgentDistance(endpoint, target, distance) => {
-                set_agent_distance(&endpoint, target, distance, table, out);
-            }
-            Signal::TunnelSilence { endpoint, target, is_silent } => {
-                let key = ShortKey::from_route_key(&endpoint);
-                set_responsive(key, target, is_silent.then_some(0), table, out);
-                advertise_tunnel_states(&endpoint, table, out);
-                let endpoint = Some(endpoint.encode().into_owned());
-                let upstream = target_name(target, cx.peers);
-                out.push_back(Action::Log(LogEvent::SilenceChanged {
-                    endpoint,
-                    upstream,
-                    is_silent,
-                }));
-            }
             Signal::LinkSilence { node, is_silent } => {
                 if is_silent {
                     out.push_back(Action::Broadcast(ToWorker::LinkLost(node)));
@@ -102,62 +63,44 @@ impl Health {
             Signal::LinkLost(node) => out.push_back(Action::Broadcast(ToWorker::LinkLost(node))),
             Signal::Busy(target) => out.push_back(Action::Broadcast(ToWorker::TargetBusy(target))),
             Signal::Ejection(change) => self.record_ejection(cx, change, table, out),
-            Signal::PeerAvailable(key, node, count) => {
-                table.edit().set_available(&key, Target::Node(node), count);
-                self.forget_failure(key, Target::Node(node));
-            }
-            Signal::PeerResponsive(key, node, count) => {
-                set_responsive(key, Target::Node(node), count, table, out);
-            }
-            Signal::PeerDistance(key, node, distance) => {
-                table.set_agent_distance(&key, Target::Node(node), distance);
-            }
+        }
+    }
+
+    /// Logs the changes of a local tunnel's health and silence.
+    pub(super) fn on_tunnel_state(
+        &mut self,
+        cx: &Context<'_>,
+        key: &RouteKey,
+        target: Target,
+        state: &TunnelState,
+        was_silent: bool,
+        out: &mut Actions,
+    ) {
+        let TunnelState { health, is_silent, .. } = *state;
+        let unavailable = (health != AgentState::Available).then_some(health);
+        if self.unavailable.insert_or_remove(target, unavailable) != unavailable {
+            let endpoint = key.encode().into_owned();
+            let upstream = target_name(target, cx.peers);
+            let event = LogEvent::AgentStateChanged { endpoint, upstream, state: health };
+            out.push_back(Action::Log(event));
+        }
+        if is_silent != was_silent {
+            let endpoint = Some(key.encode().into_owned());
+            let upstream = target_name(target, cx.peers);
+            out.push_back(Action::Log(LogEvent::SilenceChanged { endpoint, upstream, is_silent }));
         }
     }
 
     /// Stops listing an ejected target as a problem, because its agents or their states have
     /// changed. The next failed probe lists it again.
-    pub(super) fn forget_failure(&mut self, key: ShortKey, target: Target) {
-        self.failed_at.remove(&(key, target));
+    pub(super) fn forget_failure(&mut self, key: &RouteKey, target: Target) {
+        self.failed_at.remove(&(key.clone(), target));
     }
 
     /// Forgets a target that no longer serves `endpoint`.
-    pub(super) fn forget(
-        &mut self,
-        endpoint: &RouteKey,
-        target: Target,
-        table: &mut Table,
-        out: &mut Actions,
-    ) {
-        self.set_agent_state(endpoint, target, AgentState::Available, table, out);
+    pub(super) fn forget(&mut self, endpoint: &RouteKey, target: Target) {
+        self.unavailable.remove(&target);
         self.ejected_until.remove(&(endpoint.clone(), target));
-        // Another node removes its own directory entries.
-        if !target.is_remote() {
-            let key = ShortKey::from_route_key(endpoint);
-            if table.edit().set_responsive(&key, target, None).is_some() {
-                advertise_tunnel_states(endpoint, table, out);
-            }
-            set_agent_distance(endpoint, target, AgentDistance::NEAR, table, out);
-        }
-    }
-
-    fn set_agent_state(
-        &mut self,
-        endpoint: &RouteKey,
-        target: Target,
-        state: AgentState,
-        table: &mut Table,
-        out: &mut Actions,
-    ) {
-        let is_available = state == AgentState::Available;
-        let before = self.unavailable.insert_or_remove(target, (!is_available).then_some(state));
-        if is_available != before.is_none() {
-            let count = (!is_available).then_some(0);
-            let key = ShortKey::from_route_key(endpoint);
-            table.edit().set_available(&key, target, count);
-            self.forget_failure(key, target);
-            advertise_tunnel_states(endpoint, table, out);
-        }
     }
 
     fn record_ejection(
@@ -176,9 +119,8 @@ impl Health {
         }
         let is_routed = table.targets(&endpoint).any(|other| other == target);
         let failed_at = (cause.is_some() && is_routed).then_some(now);
-        let short_key = ShortKey::from_route_key(&endpoint);
-        self.failed_at.insert_or_remove((short_key, target), failed_at);
         let key = (endpoint.clone(), target);
+        self.failed_at.insert_or_remove(key.clone(), failed_at);
         let endpoint = endpoint.encode().into_owned();
         let upstream = target_name(target, cx.peers);
         if let Some(cause) = cause.filter(|_| is_routed) {
@@ -234,7 +176,7 @@ impl UpstreamHealth for Health {
         endpoint: &RouteKey,
         upstream: Upstream,
     ) -> AvoidedUpstreams {
-        let available = routes.availability(endpoint).available_tunnels(upstream);
+        let available = routes.route(endpoint).available_tunnels(upstream);
         let until = self.ejected_until.get(&(endpoint.clone(), upstream.place));
         let is_ejected = until.is_some_and(|until| now < *until);
         AvoidedUpstreams {
@@ -248,14 +190,14 @@ impl UpstreamHealth for Health {
         if self.unavailable.is_empty() && self.failed_at.is_empty() {
             return failed;
         }
-        let availability = routes.availability(endpoint);
+        let route = routes.route(endpoint);
         let is_ejected = |target: Target| {
-            let at = self.failed_at.get(&(ShortKey::from_route_key(endpoint), target));
+            let at = self.failed_at.get(&(endpoint.clone(), target));
             at.is_some_and(|at| now < *at + PROBLEM_LIFETIME)
         };
         let mut has_working_upstream = false;
-        for target in routes.upstreams(endpoint).iter().map(|upstream| upstream.place) {
-            let is_available = availability.is_available(target);
+        for target in route.upstreams.iter().map(|upstream| upstream.place) {
+            let is_available = route.advertisement(target).is_available();
             let is_unhealthy = self.unavailable.get(&target) == Some(&AgentState::Unhealthy);
             if is_unhealthy || is_available && is_ejected(target) {
                 failed.push(target);
@@ -264,49 +206,6 @@ impl UpstreamHealth for Health {
             }
         }
         if has_working_upstream { failed } else { Vec::new() }
-    }
-}
-
-/// Updates this node's directory entries about the state of its tunnels for `endpoint`.
-pub(super) fn advertise_tunnel_states(endpoint: &RouteKey, table: &Table, out: &mut Actions) {
-    out.extend(table.tunnel_states(endpoint).map(Action::Advertise));
-}
-
-/// Records the distance to the agent of a local tunnel.
-fn set_agent_distance(
-    endpoint: &RouteKey,
-    target: Target,
-    distance: AgentDistance,
-    table: &mut Table,
-    out: &mut Actions,
-) {
-    if table.set_agent_distance(&ShortKey::from_route_key(endpoint), target, distance) {
-        advertise_tunnel_states(endpoint, table, out);
-    }
-}
-
-/// Records how many tunnels behind `target` are available and respond, unless none is silent.
-///
-/// A silent agent usually has more tunnels, which have no pings while they have no calls. They
-/// would attract the calls that now avoid `target`, so they are tested first.
-fn set_responsive(
-    key: ShortKey,
-    target: Target,
-    count: Option<u32>,
-    table: &mut Table,
-    out: &mut Actions,
-) {
-    let previous = table.edit().set_responsive(&key, target, count);
-    if count.is_none_or(|count| previous.is_some_and(|previous| previous <= count)) {
-        return;
-    }
-    let endpoint = RouteKey::decode(key.0);
-    let tunnels = table.targets(&endpoint).filter_map(|target| match target {
-        Target::Tunnel { worker, conn } => Some((worker, conn)),
-        Target::Node(_) => None,
-    });
-    for (worker, conn) in tunnels.take(PROBED_MAX) {
-        out.push_back(Action::Send(worker, ToWorker::ProbeTunnel(conn)));
     }
 }
 
@@ -321,8 +220,6 @@ fn target_name(target: Target, peers: &Peers) -> String {
     }
 }
 
-/// The maximum number of an endpoint's tunnels that one silence causes to be tested.
-const PROBED_MAX: usize = 64;
 /// How long an ejection is shown after the last report. This is twice the longest back-off.
 const EJECTION_LIFETIME: Duration = Duration::from_mins(1);
 /// How long an ejection stays in the list of problems. It exceeds the longest pause between probes.

@@ -1,8 +1,8 @@
 //! Owns the node's routing table, and everything that decides which upstreams are in it.
 //!
 //! Each worker's router chooses targets, and is where a new routing signal takes effect. This part
-//! distributes the signals that other workers or nodes need: add a variant to [`Signal`], and handle
-//! it in `health.rs`.
+//! puts the [`Advertisement`]s of local tunnels and of other nodes into the table, and derives this
+//! node's own advertisements from them.
 //!
 //! One input can change several routes, and other parts follow each change. All results therefore
 //! leave in order through one queue of [`Action`]s.
@@ -30,14 +30,13 @@ use crate::cluster::management::Registry;
 use crate::interface::log_event::LogEvent;
 use crate::node::api::audience::EffectiveAccess;
 use crate::node::api::node_view::{AgentProtection, UpstreamHealth};
-use crate::node::message::{AgentDeclaration, PendingCall, ToWorker};
+use crate::node::message::{PendingCall, ToWorker};
 use crate::node::model::config::NodeConfig;
-use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
+use crate::node::model::directory_entry::DirectoryEntry;
 use crate::node::model::snapshot::Snapshot;
-use crate::protocols::agent_run::AgentRun;
-use crate::protocols::protection::{AccessReport, Declaration, Protection};
+use crate::protocols::protection::AccessReport;
 use crate::routing::{
-    PeerHealth, Peers, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target,
+    Advertisement, PeerHealth, Peers, Protocol, RouteChange, RouteKey, Routes, Target, TunnelState,
 };
 use balance::Rebalancer;
 use health::Health;
@@ -118,12 +117,34 @@ impl Routing {
 
     /// Handles the addition or removal of a local upstream.
     pub(super) fn on_local_upstream(&mut self, cx: &Context<'_>, change: &RouteChange) {
-        self.change_upstream(cx, change, Self::apply_local_change);
+        let is_replica = self.precedence.on_upstream_changed(change, self.table.routes());
+        self.apply_tunnel_state(&change.key, change.target);
+        self.apply_local_change(cx.now, change);
+        if is_replica {
+            let report = AccessReport { shared: true, ..AccessReport::default() };
+            self.report_access(cx, &change.key, &[change.target], report);
+        } else {
+            self.review_precedence(cx, &change.key);
+        }
+        self.advertise(&change.key);
     }
 
-    /// Handles the addition or removal of another node's upstream.
-    pub(super) fn on_remote_upstream(&mut self, cx: &Context<'_>, change: &RouteChange) {
-        self.change_upstream(cx, change, Self::apply_remote_change);
+    /// Handles the first state of a local tunnel, which precedes its upstream, or a later state.
+    pub(super) fn on_tunnel_state(
+        &mut self,
+        cx: &Context<'_>,
+        key: &RouteKey,
+        target: Target,
+        state: &TunnelState,
+    ) {
+        // The first state takes effect together with the upstream.
+        let Some(before) = self.precedence.set_state(key, target, state) else { return };
+        self.health.on_tunnel_state(cx, key, target, state, before.is_silent, &mut self.actions);
+        self.apply_tunnel_state(key, target);
+        if state.declaration != before.declaration {
+            self.review_precedence(cx, key);
+        }
+        self.advertise(key);
     }
 
     /// Handles a shortcut that has opened or, without a `bypassed_node`, has closed.
@@ -134,17 +155,19 @@ impl Routing {
         target: Target,
         bypassed_node: Option<InstanceId>,
     ) {
-        self.health.forget(key, target, &mut self.table, &mut self.actions);
         self.table.edit().set_shortcut(key.clone(), target, bypassed_node);
         if bypassed_node.is_none() {
+            self.health.forget(key, target);
             self.precedence.on_shortcut_closed(key, target);
         }
+        self.apply_tunnel_state(key, target);
         self.review_precedence(cx, key);
+        self.advertise(key);
         self.clear_suspicion(target);
     }
 
     pub(super) fn on_signal(&mut self, cx: &Context<'_>, signal: Signal) {
-        self.health.handle(cx, signal, &mut self.table, &mut self.actions);
+        self.health.handle(cx, signal, &self.table, &mut self.actions);
     }
 
     /// Makes the workers ping a tunnel and avoid it until it responds.
@@ -162,78 +185,19 @@ impl Routing {
         self.suspicions.clear(target, &mut self.actions);
     }
 
-    pub(super) fn on_agent_declared(&mut self, target: Target, declaration: AgentDeclaration) {
-        self.precedence.record_declaration(target, declaration);
-    }
-
-    pub(super) fn on_agent_restricted(
+    /// Applies a batch of changes to other nodes' directories, and only then decides precedence.
+    /// Part of a batch can describe an agent that never existed, and even a brief standby would
+    /// displace other agents for good.
+    pub(super) fn on_peer_entries(
         &mut self,
         cx: &Context<'_>,
-        target: Target,
-        restrictions: u16,
+        entries: &[(InstanceId, DirectoryEntry)],
     ) {
-        if let Some(key) = self.precedence.record_restrictions(target, restrictions) {
-            self.review_precedence(cx, &key);
+        let mut changed = BTreeSet::new();
+        for (node, entry) in entries {
+            changed.extend(self.apply_peer_entry(cx.now, *node, entry));
         }
-    }
-
-    /// Handles a change of the protection that another node advertises for an endpoint.
-    pub(super) fn on_peer_protection(
-        &mut self,
-        cx: &Context<'_>,
-        key: ShortKey,
-        node: InstanceId,
-        level: Option<Protection>,
-    ) {
-        let key = self.precedence.on_peer_protection(key, node, level);
-        self.review_precedence(cx, &key);
-    }
-
-    /// Records such a change ahead of the changes that have arrived with it, without a review.
-    pub(super) fn record_peer_protection(
-        &mut self,
-        key: ShortKey,
-        node: InstanceId,
-        level: Option<Protection>,
-    ) {
-        self.precedence.on_peer_protection(key, node, level);
-    }
-
-    /// Handles a change of the declaration that another node advertises for an endpoint.
-    pub(super) fn on_peer_declaration(
-        &mut self,
-        cx: &Context<'_>,
-        key: ShortKey,
-        node: InstanceId,
-        declaration: Option<Declaration>,
-    ) {
-        let key = self.precedence.on_peer_declaration(key, node, declaration);
-        self.review_precedence(cx, &key);
-    }
-
-    /// Handles a change of another node's claim on a generated name.
-    pub(super) fn on_peer_claim(
-        &mut self,
-        cx: &Context<'_>,
-        node: InstanceId,
-        claim: NameClaim,
-        is_set: bool,
-    ) {
-        if let Some(key) = self.precedence.on_peer_claim(node, claim, is_set) {
-            self.review_precedence(cx, &key);
-        }
-    }
-
-    /// Handles a change of the newest run of a machine on another node.
-    pub(super) fn on_peer_run(
-        &mut self,
-        cx: &Context<'_>,
-        node: InstanceId,
-        name: u128,
-        run: AgentRun,
-        is_set: bool,
-    ) {
-        if let Some(key) = self.precedence.newest_runs.update_peer(node, name, run, is_set) {
+        for key in changed {
             self.review_precedence(cx, &key);
         }
     }
@@ -374,24 +338,52 @@ impl Routing {
     }
 
     pub(super) const fn agents(&self) -> &dyn AgentProtection {
-        &self.precedence
+        self
     }
 
-    /// Adds or removes an upstream with `apply`, and then reviews the endpoint's other targets.
-    fn change_upstream(
+    /// Applies one change of another node's directory. Returns the endpoint that needs a review.
+    fn apply_peer_entry(
         &mut self,
-        cx: &Context<'_>,
-        change: &RouteChange,
-        apply: fn(&mut Self, Instant, &RouteChange),
-    ) {
-        let is_replica = self.precedence.on_upstream_changed(change, self.table.routes());
-        apply(self, cx.now, change);
-        if is_replica {
-            let report = AccessReport { shared: true, ..AccessReport::default() };
-            self.report_access(cx, &change.key, &[change.target], report);
-        } else {
-            self.review_precedence(cx, &change.key);
+        now: Instant,
+        node: InstanceId,
+        entry: &DirectoryEntry,
+    ) -> Option<RouteKey> {
+        let target = Target::Node(node);
+        match *entry {
+            DirectoryEntry::Route(ref key, tunnels) => {
+                let weight = (tunnels > 0).then_some(tunnels);
+                self.apply_remote_change(now, &RouteChange { key: key.clone(), target, weight });
+                Some(key.clone())
+            }
+            DirectoryEntry::Advertisement(ref key, new) => {
+                let old = self.set_advertisement(key, target, new);
+                let is_same =
+                    new.protection == old.protection && new.declaration == old.declaration;
+                (!is_same).then(|| key.clone())
+            }
+            DirectoryEntry::NameClaim(claim, is_set) => {
+                self.precedence.generated_names.update_peer(node, claim, is_set)
+            }
+            DirectoryEntry::NewestRun(name, run, is_set) => {
+                self.precedence.newest_runs.update_peer(node, name, run, is_set)
+            }
+            DirectoryEntry::PlainName(..)
+            | DirectoryEntry::Records(..)
+            | DirectoryEntry::ObjectSupport(_)
+            | DirectoryEntry::Bootstrap(_)
+            | DirectoryEntry::Disk(..) => None,
         }
+    }
+
+    fn apply_remote_change(&mut self, now: Instant, change: &RouteChange) {
+        let RouteChange { ref key, target, weight } = *change;
+        self.precedence.end_standby(key, target);
+        self.suspicions.suspect_substitutes(self.table.routes(), key, &mut self.actions);
+        let mut known = self.table.routes().upstreams(key).iter();
+        if weight.is_some_and(|new| !known.any(|old| old.place == target && old.weight >= new)) {
+            self.suspect_other_tunnels(key, target);
+        }
+        self.apply_change(now, change);
     }
 
     fn apply_local_change(&mut self, now: Instant, change: &RouteChange) {
@@ -409,23 +401,53 @@ impl Routing {
             self.actions.push_back(Action::TunnelClosed(key.clone()));
         }
         self.apply_change(now, change);
-        let routes = self.table.routes();
-        let entry = DirectoryEntry::Route(key.clone(), count_local(routes.upstreams(key)));
-        self.actions.push_back(Action::Advertise(entry));
-        if !routes.availability(key).is_fully_responsive() || routes.agent_distances(key).is_some()
-        {
-            health::advertise_tunnel_states(key, &self.table, &mut self.actions);
+    }
+
+    /// Puts the advertisement of a local tunnel into the routes, or removes that of a closed one.
+    fn apply_tunnel_state(&mut self, key: &RouteKey, target: Target) {
+        if !target.is_remote() {
+            let advertisement = self.precedence.state(target).map(Advertisement::of_tunnel);
+            self.set_advertisement(key, target, advertisement.unwrap_or_default());
         }
     }
 
-    fn apply_remote_change(&mut self, now: Instant, change: &RouteChange) {
-        let RouteChange { ref key, target, weight } = *change;
-        self.suspicions.suspect_substitutes(self.table.routes(), key, &mut self.actions);
-        let mut known = self.table.routes().upstreams(key).iter();
-        if weight.is_some_and(|new| !known.any(|old| old.place == target && old.weight >= new)) {
-            self.suspect_other_tunnels(key, target);
+    /// Replaces the advertisement of a local tunnel or another node. Returns the previous one.
+    fn set_advertisement(
+        &mut self,
+        key: &RouteKey,
+        target: Target,
+        new: Advertisement,
+    ) -> Advertisement {
+        let old = self.routes().route(key).advertisement(target);
+        if new != old {
+            self.table.edit().set_advertisement(key, target, new);
         }
-        self.apply_change(now, change);
+        if new.available != old.available {
+            self.health.forget_failure(key, target);
+        }
+        // An agent that has gone silent usually has more tunnels, which have no pings while they
+        // have no calls. They would attract the calls that now avoid `target`, so test them first.
+        if new.responsive.is_some_and(|count| old.responsive.is_none_or(|before| count < before)) {
+            let tunnels = self.table.targets(key).filter_map(|target| match target {
+                Target::Tunnel { worker, conn } => {
+                    Some(Action::Send(worker, ToWorker::ProbeTunnel(conn)))
+                }
+                Target::Node(_) => None,
+            });
+            self.actions.extend(tunnels.take(PROBED_MAX));
+        }
+        old
+    }
+
+    /// Updates this node's directory after a change of its tunnels for an endpoint.
+    fn advertise(&mut self, key: &RouteKey) {
+        let tunnels = count_local(self.routes().upstreams(key));
+        let advertisement = self.table.own_advertisement(key, self.precedence.own_protection(key));
+        let entries = [
+            DirectoryEntry::Route(key.clone(), tunnels),
+            DirectoryEntry::Advertisement(key.clone(), advertisement),
+        ];
+        self.actions.extend(entries.map(Action::Advertise));
     }
 
     fn apply_change(&mut self, now: Instant, change: &RouteChange) {
@@ -438,9 +460,9 @@ impl Routing {
             tunnels: TunnelCounts::new(routes, key),
             is_online: keys.iter().any(|key| !routes.upstreams(key).is_empty()),
         });
-        self.health.forget_failure(ShortKey::from_route_key(key), target);
+        self.health.forget_failure(key, target);
         if weight.is_none() && !self.precedence.is_standby(key, target) {
-            self.health.forget(key, target, &mut self.table, &mut self.actions);
+            self.health.forget(key, target);
             if self.table.routes().upstreams(key).is_empty() {
                 self.actions.push_back(Action::LastUpstreamLost(key.clone()));
             }
@@ -463,7 +485,10 @@ impl Routing {
         } else {
             cx.snapshot.registry.has_agent_port(key)
         };
+        let protection = self.precedence.own_protection(key);
         let review = self.precedence.review(key, self.table.routes(), needs_declaration);
+        let has_changed =
+            !review.changes.is_empty() || protection != self.precedence.own_protection(key);
         for change in review.changes {
             match change {
                 Change::Advertise(entry) => self.actions.push_back(Action::Advertise(entry)),
@@ -475,6 +500,9 @@ impl Routing {
                     self.table.edit().set_shortcut(key.clone(), target, bypassed_node);
                 }
             }
+        }
+        if has_changed {
+            self.advertise(key);
         }
         if let Some((upstreams, report)) = review.report {
             self.report_access(cx, key, &upstreams, report);
@@ -489,18 +517,27 @@ impl Routing {
         report: AccessReport,
     ) {
         let Context { config, snapshot, .. } = *cx;
-        let routes = self.routes();
+        let routes = self.table.routes();
         let access =
             EffectiveAccess { config, snapshot, routes, agents: self.agents(), history: None };
         let mut restrictions = BTreeMap::new();
         for target in upstreams.iter().filter(|target| !target.is_remote()) {
-            let agents = self.precedence.agents_behind(key, *target);
+            let agents = self.agents_behind(key, *target);
             restrictions.entry(agents).or_insert_with(|| access.restrictions(key, agents));
         }
-        self.precedence.report_access(key, upstreams, report, &restrictions, &mut self.actions);
+        self.precedence.report_access(
+            routes,
+            key,
+            upstreams,
+            report,
+            &restrictions,
+            &mut self.actions,
+        );
     }
 }
 
+/// The maximum number of an endpoint's tunnels that one silence causes to be tested.
+const PROBED_MAX: usize = 64;
 /// Minimum interval between two rounds of moving agents away from an overloaded worker. Each move
 /// leaves the old tunnel open until its long-running calls finish.
 const MOVE_AGENTS_INTERVAL: Duration = Duration::from_mins(10);
@@ -509,8 +546,10 @@ const MOVE_AGENTS_INTERVAL: Duration = Duration::from_mins(10);
 mod tests {
     use super::*;
     use crate::basics::id::{ConnIds, Side};
+    use crate::cluster::gossip::directory::{Op, Replica, RingLimits};
     use crate::interface::log_event::EjectionCause;
-    use crate::protocols::protection::SharingTerms;
+    use crate::node::model::directory_entry::DirectoryDecoder;
+    use crate::protocols::protection::Protection;
     use crate::routing::{AgentState, EjectionChange};
 
     /// The routing of a node with one worker and one endpoint.
@@ -518,13 +557,17 @@ mod tests {
         routing: Routing,
         config: NodeConfig,
         conns: ConnIds,
+        peer_directory: Replica,
     }
+
+    const PEER: InstanceId = InstanceId(9);
 
     impl Node {
         fn new() -> Self {
             let config = NodeConfig::for_test();
             let routing = Routing::new(&config, &Seed::from_u64(1));
-            Self { routing, config, conns: ConnIds::new(Side::Accepted) }
+            let peer_directory = Replica::new(RingLimits { bytes: 0, ops: 0 });
+            Self { routing, config, conns: ConnIds::new(Side::Accepted), peer_directory }
         }
 
         fn run(&mut self, input: impl FnOnce(&mut Routing, &Context<'_>)) -> Vec<Action> {
@@ -542,18 +585,26 @@ mod tests {
 
         fn connect(&mut self, protection: Protection) -> Target {
             let target = Target::Tunnel { worker: WorkerId(0), conn: self.conns.issue() };
-            let declaration = AgentDeclaration {
-                key: key(),
-                protection,
-                audience: None,
-                restrictions: 0,
-                sharing: SharingTerms::default(),
-                instance: None,
-                wants_access_reports: false,
-            };
-            self.routing.on_agent_declared(target, declaration);
+            self.set_state(target, &TunnelState { protection, ..TunnelState::default() });
             self.set_weight(target, Some(1));
             target
+        }
+
+        fn set_state(&mut self, target: Target, state: &TunnelState) -> Vec<Action> {
+            self.run(|routing, cx| routing.on_tunnel_state(cx, &key(), target, state))
+        }
+
+        /// Delivers one batch of changes to the directory of another node.
+        fn receive(&mut self, batch: &[(&str, u8)]) {
+            let directory = &mut self.peer_directory;
+            let ops =
+                batch.iter().map(|&(name, weight)| Op { endpoint: name.parse().unwrap(), weight });
+            let mut changes = Vec::new();
+            directory.apply(directory.head() + 1, ops, &mut changes).unwrap();
+            let directory_of = |_| Some(&self.peer_directory);
+            let entries =
+                DirectoryDecoder::default().decode(PEER, changes, &Peers::new(), &directory_of);
+            self.run(|routing, cx| routing.on_peer_entries(cx, &entries));
         }
 
         fn set_weight(&mut self, target: Target, weight: Option<u32>) -> Vec<Action> {
@@ -577,11 +628,56 @@ mod tests {
     #[test]
     fn open_agent_is_on_standby_while_a_protected_agent_serves() {
         let mut node = Node::new();
-        let open = node.connect(Protection::Yield);
         let protected = node.connect(Protection::Password);
+        let open = node.connect(Protection::Yield);
         assert_eq!(node.upstreams(), [protected]);
         node.set_weight(protected, None);
         assert_eq!(node.upstreams(), [open]);
+    }
+
+    fn all_orders<T: Copy>([a, b, c]: [T; 3]) -> [[T; 3]; 6] {
+        [[a, b, c], [a, c, b], [b, a, c], [b, c, a], [c, a, b], [c, b, a]]
+    }
+
+    #[test]
+    fn open_agent_that_replaces_a_protected_one_displaces_nobody_in_any_order_of_changes() {
+        for batch in all_orders([("shop", 1), ("~pw.shop", 0), ("~to.shop", 2)]) {
+            let mut node = Node::new();
+            node.receive(&[("shop", 1), ("~pw.shop", 2)]);
+            node.receive(&[("shop", 0)]);
+            let local = node.connect(Protection::Yield);
+            node.receive(&batch);
+            assert!(node.upstreams().contains(&Target::Node(PEER)), "{batch:?}");
+            // An undeclared tunnel can wait beside a declared agent, but must return afterward.
+            node.receive(&[("shop", 0), ("~to.shop", 0)]);
+            assert_eq!(node.upstreams(), [local], "{batch:?}");
+        }
+    }
+
+    #[test]
+    fn protected_agent_that_replaces_an_open_one_displaces_others_in_any_order_of_changes() {
+        for batch in all_orders([("shop", 2), ("~pw.shop", 3), ("~to.shop", 0)]) {
+            let mut node = Node::new();
+            node.connect(Protection::Yield);
+            node.receive(&[("shop", 1), ("~to.shop", 2)]);
+            node.receive(&batch);
+            assert_eq!(node.upstreams(), [Target::Node(PEER)], "{batch:?}");
+            assert!(node.routing.is_protected(&key(), Target::Node(PEER)), "{batch:?}");
+            node.receive(&[("shop", 0), ("~pw.shop", 0)]);
+            assert!(node.upstreams().is_empty(), "{batch:?}");
+        }
+    }
+
+    #[test]
+    fn later_state_does_not_cost_a_fallback_its_role() {
+        let mut node = Node::new();
+        let protected = node.connect(Protection::Password);
+        let fallback = node.connect(Protection::Yield);
+        let state = TunnelState { protection: Protection::Yield, ..TunnelState::default() };
+        node.set_state(fallback, &TunnelState { is_silent: true, ..state });
+        node.receive(&[("shop", 1)]);
+        node.set_weight(protected, None);
+        assert!(node.upstreams().contains(&fallback));
     }
 
     #[test]
@@ -599,15 +695,17 @@ mod tests {
     fn paused_agent_is_advertised_as_unavailable_until_its_tunnel_closes() {
         let available = |actions: Vec<Action>| {
             actions.into_iter().rev().find_map(|action| {
-                let Action::Advertise(DirectoryEntry::Available(_, count)) = action else {
+                let Action::Advertise(DirectoryEntry::Advertisement(_, advertisement)) = action
+                else {
                     return None;
                 };
-                Some(count)
+                Some(advertisement.available)
             })
         };
         let mut node = Node::new();
         let tunnel = node.connect(Protection::Unspecified);
-        let paused = node.signal(Signal::AgentState(key(), tunnel, AgentState::Paused));
+        let state = TunnelState { health: AgentState::Paused, ..TunnelState::default() };
+        let paused = node.set_state(tunnel, &state);
         assert_eq!(available(paused), Some(Some(0)));
         assert_eq!(available(node.set_weight(tunnel, None)), Some(None));
     }

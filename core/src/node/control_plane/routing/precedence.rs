@@ -3,40 +3,42 @@
 
 use super::generated_names::GeneratedNames;
 use super::newest_runs::NewestRuns;
-use super::{Action, Actions};
+use super::{Action, Actions, Routing};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::interface::log_event::LogEvent;
 use crate::node::api::audience::Agents;
 use crate::node::api::node_view::AgentProtection;
-use crate::node::message::{AgentDeclaration, ToWorker};
-use crate::node::model::directory_entry::{DirectoryEntry, NameClaim};
+use crate::node::message::ToWorker;
+use crate::node::model::directory_entry::DirectoryEntry;
 use crate::protocols::agent_run::AgentRun;
-use crate::protocols::protection::{
-    AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
-};
-use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target};
+use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
+use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, Target, TunnelState};
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
-    /// The local tunnels whose agents have stated anything, each with its latest report.
-    tunnels: BTreeMap<Target, (AgentDeclaration, Option<AccessReport>)>,
-    /// The routing keys for which `tunnels` has an upstream.
+    /// The local tunnels, including shortcuts and those on standby.
+    tunnels: BTreeMap<Target, Tunnel>,
+    /// The routing keys with a local upstream that has [access terms](Self::terms).
     declared_keys: BTreeSet<RouteKey>,
-    /// The directory entries of the other nodes.
-    peer_protection: BTreeMap<(ShortKey, InstanceId), Protection>,
-    peer_declarations: BTreeMap<(ShortKey, InstanceId), Declaration>,
-    /// The long routing keys that have targets, by the digests that replace them in entries.
-    long_keys: BTreeMap<ShortKey, RouteKey>,
-    /// This node's directory entries.
-    advertised_protection: BTreeMap<RouteKey, Protection>,
-    advertised_declarations: BTreeMap<RouteKey, Declaration>,
+    /// The protection that this node advertises for each endpoint.
+    own_protection: BTreeMap<RouteKey, Protection>,
     standby: BTreeMap<RouteKey, BTreeMap<Target, (RouteRole, StandbyCause)>>,
     /// The local tunnels that stay on standby until they close.
     displaced: BTreeSet<Target>,
-    generated_names: GeneratedNames,
+    /// The local tunnels that have started on standby, and are therefore never displaced.
+    fallbacks: BTreeSet<Target>,
+    pub(super) generated_names: GeneratedNames,
     pub(super) newest_runs: NewestRuns,
+}
+
+#[derive(Debug)]
+struct Tunnel {
+    key: RouteKey,
+    state: TunnelState,
+    /// The latest report about the tunnel's endpoint.
+    report: Option<AccessReport>,
 }
 
 /// The role of a target in the routes.
@@ -81,29 +83,18 @@ pub(super) enum Change {
 }
 
 impl Precedence {
-    pub(super) fn record_declaration(&mut self, target: Target, declaration: AgentDeclaration) {
-        self.tunnels.insert(target, (declaration, None));
-    }
-
-    /// Records the restrictions that the agent of a tunnel has reported, as the bits of its frame.
-    /// Returns the routing key to review if a reload has removed the allowlist that the agent has
-    /// declared.
-    pub(super) fn record_restrictions(
+    /// Records the state of a local tunnel. Returns the previous state, unless the tunnel is new.
+    pub(super) fn set_state(
         &mut self,
+        key: &RouteKey,
         target: Target,
-        restrictions: u16,
-    ) -> Option<RouteKey> {
-        let (agent, _) = self.tunnels.get_mut(&target)?;
-        agent.restrictions = restrictions;
-        if restrictions & Restriction::Networks.bit() != 0 {
-            return None;
+        state: &TunnelState,
+    ) -> Option<TunnelState> {
+        if let Some(tunnel) = self.tunnels.get_mut(&target) {
+            return Some(core::mem::replace(&mut tunnel.state, *state));
         }
-        agent.audience = match agent.audience? {
-            Declaration::Networks => None,
-            Declaration::PortWithNetworks => Some(Declaration::Public),
-            Declaration::Public => return None,
-        };
-        Some(agent.key.clone())
+        self.tunnels.insert(target, Tunnel { key: key.clone(), state: *state, report: None });
+        None
     }
 
     /// Handles the addition or removal of an upstream before it is applied to `routes`. Returns
@@ -122,38 +113,6 @@ impl Precedence {
         self.remove_tunnel(target);
     }
 
-    /// Handles a change of another node's directory entry. Returns the endpoint to review.
-    pub(super) fn on_peer_protection(
-        &mut self,
-        key: ShortKey,
-        node: InstanceId,
-        level: Option<Protection>,
-    ) -> RouteKey {
-        self.peer_protection.insert_or_remove((key.clone(), node), level);
-        self.full_key(key)
-    }
-
-    /// Like [`Self::on_peer_protection`], for the entry with the agents' declaration.
-    pub(super) fn on_peer_declaration(
-        &mut self,
-        key: ShortKey,
-        node: InstanceId,
-        declaration: Option<Declaration>,
-    ) -> RouteKey {
-        self.peer_declarations.insert_or_remove((key.clone(), node), declaration);
-        self.full_key(key)
-    }
-
-    /// Handles a change of another node's claim on a generated name. Returns the endpoint to review.
-    pub(super) fn on_peer_claim(
-        &mut self,
-        node: InstanceId,
-        claim: NameClaim,
-        is_set: bool,
-    ) -> Option<RouteKey> {
-        self.generated_names.update_peer(node, claim, is_set)
-    }
-
     /// Decides which of an endpoint's targets move to or from standby. With `needs_declaration`,
     /// some calls have no grant that lets an undeclared agent serve them.
     pub(super) fn review(
@@ -163,12 +122,6 @@ impl Precedence {
         needs_declaration: bool,
     ) -> Review {
         let targets = self.targets(key, routes);
-        let shortened = ShortKey::from_route_key(key);
-        if targets.is_empty() {
-            self.long_keys.remove(&shortened);
-        } else if shortened.0 != *key.encode() {
-            self.long_keys.insert(shortened, key.clone());
-        }
         let machines: Vec<_> =
             targets.iter().filter_map(|(target, _)| self.machine(*target)).collect();
         let claims = self.generated_names.update_local(key, &machines);
@@ -178,20 +131,17 @@ impl Precedence {
         changes.extend(newest.into_iter().map(Change::Advertise));
         let upstreams = targets.iter().filter(|(_, role)| matches!(role, RouteRole::Upstream(_)));
         let upstreams: Vec<_> = upstreams.map(|(target, _)| *target).collect();
-        let levels = upstreams.iter().map(|target| self.protection(key, *target));
+        let levels = upstreams.iter().map(|target| self.protection(routes, key, *target));
         let best = levels.max().unwrap_or_default();
-        // The entry precedes the removal of a route and outlasts its return, so that other nodes
-        // never conclude that the agent on standby is gone.
-        if best >= Protection::Filtered {
-            changes.extend(self.advertise_protection(key, &upstreams, best));
-        }
-        let causes: Vec<_> =
-            targets.iter().map(|(target, _)| self.decide_standby(key, *target, best)).collect();
+        let causes: Vec<_> = targets
+            .iter()
+            .map(|(target, _)| self.decide_standby(routes, key, *target, best))
+            .collect();
         let has_declared_agent = targets.iter().zip(&causes).any(|((target, _), cause)| {
-            cause.is_none() && self.agents_behind(key, *target).is_declared(key.protocol)
+            cause.is_none() && self.agents_behind(routes, key, *target).is_declared(key.protocol)
         });
         for ((target, role), cause) in targets.into_iter().zip(causes) {
-            let agents = self.agents_behind(key, target);
+            let agents = self.agents_behind(routes, key, target);
             let is_refused = needs_declaration
                 && has_declared_agent
                 && !target.is_remote()
@@ -200,14 +150,13 @@ impl Precedence {
             let cause = cause.or(is_refused.then_some(StandbyCause::Undeclared));
             changes.extend(self.set_standby(key, target, role, cause));
         }
-        changes.extend(self.advertise_protection(key, &upstreams, best));
-        changes.extend(self.advertise_declaration(key, &upstreams));
-        if !upstreams.iter().any(|target| self.tunnels.contains_key(target)) {
+        self.update_own_protection(routes, key, &upstreams, best);
+        if !upstreams.iter().any(|target| self.terms(*target).is_some()) {
             self.declared_keys.remove(key);
             return Review { changes, report: None };
         }
         self.declared_keys.insert(key.clone());
-        let report = self.other_agents_report(key, &upstreams);
+        let report = self.other_agents_report(routes, key, &upstreams);
         Review { changes, report: Some((upstreams, report)) }
     }
 
@@ -215,6 +164,7 @@ impl Precedence {
     /// `restrictions` has those of the server for each kind of agent.
     pub(super) fn report_access(
         &mut self,
+        routes: &Routes,
         key: &RouteKey,
         upstreams: &[Target],
         mut report: AccessReport,
@@ -222,7 +172,7 @@ impl Precedence {
         out: &mut Actions,
     ) {
         for &target in upstreams {
-            let of_agent = restrictions.get(&self.agents_behind(key, target));
+            let of_agent = restrictions.get(&self.agents_behind(routes, key, target));
             report.restrictions = of_agent.cloned().unwrap_or_default();
             // An agent that is reported as undeclared needs a flag, and is not displaced.
             let cause = self.standby_cause(key, target);
@@ -235,9 +185,12 @@ impl Precedence {
                 report.restrictions = vec![Restriction::Blocked, Restriction::Undeclared];
             }
             let Target::Tunnel { worker, conn } = target else { continue };
-            let Some((agent, sent)) = self.tunnels.get_mut(&target) else { continue };
-            let before = sent.replace(report.clone());
-            if agent.wants_access_reports && before.as_ref() != Some(&report) {
+            let Some(tunnel) = self.tunnels.get_mut(&target) else { continue };
+            if !tunnel.state.has_access_terms() {
+                continue;
+            }
+            let before = tunnel.report.replace(report.clone());
+            if tunnel.state.wants_access_reports && before.as_ref() != Some(&report) {
                 let message = ToWorker::ReportAccess(conn, report.clone().into());
                 out.push_back(Action::Send(worker, message));
             }
@@ -256,7 +209,7 @@ impl Precedence {
 
     /// Returns the endpoints whose agents' reports depend on the endpoints file.
     pub(super) fn keys_of_agents(&self) -> BTreeSet<RouteKey> {
-        self.tunnels.values().map(|(agent, _)| agent.key.clone()).collect()
+        self.tunnels.values().map(|tunnel| tunnel.key.clone()).collect()
     }
 
     /// Returns the endpoints whose agents' reports depend on the managed rule for an ID or for
@@ -275,6 +228,14 @@ impl Precedence {
         found
     }
 
+    pub(super) fn state(&self, target: Target) -> Option<&TunnelState> {
+        self.tunnels.get(&target).map(|tunnel| &tunnel.state)
+    }
+
+    pub(super) fn own_protection(&self, key: &RouteKey) -> Option<Protection> {
+        self.own_protection.get(key).copied()
+    }
+
     pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
         self.standby_cause(key, target).is_some()
     }
@@ -288,11 +249,6 @@ impl Precedence {
         let entries =
             entries.filter(move |(_, targets)| targets.values().any(|(_, cause)| *cause == wanted));
         entries.map(|(key, _)| key)
-    }
-
-    fn full_key(&self, key: ShortKey) -> RouteKey {
-        let long = self.long_keys.get(&key).cloned();
-        long.unwrap_or_else(|| RouteKey::decode(key.0))
     }
 
     /// Records why a target is on standby, if it is. Returns the resulting change of the routes.
@@ -323,14 +279,16 @@ impl Precedence {
         })
     }
 
-    fn advertise_protection(
+    fn update_own_protection(
         &mut self,
+        routes: &Routes,
         key: &RouteKey,
         upstreams: &[Target],
         best: Protection,
-    ) -> Option<Change> {
+    ) {
         let entry = |target: &Target| {
-            let protection = self.protection(key, *target);
+            let protection = self.protection(routes, key, *target);
+            // A tunnel on standby has no route, but other nodes must not conclude that it is gone.
             if protection.yields_to(best) {
                 return Some(Protection::Unspecified);
             }
@@ -338,23 +296,10 @@ impl Precedence {
         };
         let protection =
             upstreams.iter().filter(|target| !target.is_remote()).filter_map(entry).max();
-        if self.advertised_protection.insert_or_remove(key.clone(), protection) == protection {
-            return None;
-        }
-        let entry = DirectoryEntry::Protection(ShortKey::from_route_key(key), protection);
-        Some(Change::Advertise(entry))
+        self.own_protection.insert_or_remove(key.clone(), protection);
     }
 
-    fn advertise_declaration(&mut self, key: &RouteKey, upstreams: &[Target]) -> Option<Change> {
-        let serving = upstreams.iter().filter(|target| !self.is_standby(key, **target));
-        let widest = serving.filter_map(|target| self.tunnels.get(target)?.0.audience).max();
-        if self.advertised_declarations.insert_or_remove(key.clone(), widest) == widest {
-            return None;
-        }
-        Some(Change::Advertise(DirectoryEntry::Declaration(ShortKey::from_route_key(key), widest)))
-    }
-
-    fn end_standby(&mut self, key: &RouteKey, target: Target) {
+    pub(super) fn end_standby(&mut self, key: &RouteKey, target: Target) {
         if let Some(all) = self.standby.get_mut(key) {
             all.remove(&target);
             if all.is_empty() {
@@ -366,14 +311,20 @@ impl Precedence {
     fn remove_tunnel(&mut self, target: Target) {
         self.tunnels.remove(&target);
         self.displaced.remove(&target);
+        self.fallbacks.remove(&target);
+    }
+
+    /// Returns the state of a tunnel whose agent takes part in precedence and access reports.
+    fn terms(&self, target: Target) -> Option<&TunnelState> {
+        self.state(target).filter(|state| state.has_access_terms())
     }
 
     fn machine(&self, target: Target) -> Option<u64> {
-        self.tunnels.get(&target)?.0.sharing.machine
+        self.terms(target)?.sharing.machine
     }
 
     fn run(&self, target: Target) -> Option<AgentRun> {
-        self.tunnels.get(&target)?.0.sharing.run
+        self.terms(target)?.sharing.run
     }
 
     /// Returns whether a tunnel has a generated name that another machine holds.
@@ -384,17 +335,15 @@ impl Precedence {
     /// Decides whether a target yields, given the `best` protection of its endpoint.
     fn decide_standby(
         &mut self,
+        routes: &Routes,
         key: &RouteKey,
         target: Target,
         best: Protection,
     ) -> Option<StandbyCause> {
         if self.is_name_in_use(key, target) {
             // This is no deliberate fallback: an agent that starts with its name in use exits.
-            if let Some((agent, _)) = self.tunnels.get(&target)
-                && agent.sharing.is_displacement_final
-                && agent.protection.yields_to(best)
-            {
-                self.displaced.insert(target);
+            if self.terms(target).is_some_and(|state| state.protection.yields_to(best)) {
+                self.displace(target);
             }
             return Some(StandbyCause::NameInUse);
         }
@@ -404,27 +353,43 @@ impl Precedence {
             self.displaced.insert(target);
             return Some(StandbyCause::Superseded);
         }
-        let yields = self.protection(key, target).yields_to(best);
-        if yields && let Some((agent, report)) = self.tunnels.get_mut(&target) {
+        let yields = self.protection(routes, key, target).yields_to(best);
+        if yields && let Some(tunnel) = self.tunnels.get(&target) {
             // A tunnel that starts on standby is a deliberate fallback. For any other, the node
             // remembers the displacement, because a suspended agent would react too late.
-            agent.sharing.is_displacement_final &= report.is_some();
-            if agent.sharing.is_displacement_final {
-                self.displaced.insert(target);
+            if tunnel.report.is_none() {
+                self.fallbacks.insert(target);
             }
+            self.displace(target);
         }
         (yields || self.displaced.contains(&target)).then_some(StandbyCause::LessProtected)
     }
 
-    fn protection(&self, key: &RouteKey, target: Target) -> Protection {
+    /// Keeps a tunnel that yields on standby until it closes, unless it is a fallback. A grant must
+    /// not come back when a protected agent stops, whatever the agent has stated.
+    fn displace(&mut self, target: Target) {
+        if self.terms(target).is_some() && !self.fallbacks.contains(&target) {
+            self.displaced.insert(target);
+        }
+    }
+
+    fn agents_behind(&self, routes: &Routes, key: &RouteKey, target: Target) -> Agents {
+        match routes.route(key).advertisement(target).declaration {
+            Some(declaration) => Agents::Declared(declaration),
+            None if self.protection(routes, key, target) >= Protection::Password => {
+                Agents::Protected
+            }
+            None => Agents::Undeclared,
+        }
+    }
+
+    fn protection(&self, routes: &Routes, key: &RouteKey, target: Target) -> Protection {
         let stated = match target {
             // An agent that cannot serve must not displace the one that does.
             Target::Tunnel { .. } if self.is_name_in_use(key, target) => None,
             Target::Tunnel { .. } if self.displaced.contains(&target) => Some(Protection::Open),
-            Target::Tunnel { .. } => self.tunnels.get(&target).map(|(agent, _)| agent.protection),
-            Target::Node(instance) => {
-                self.peer_protection.get(&(ShortKey::from_route_key(key), instance)).copied()
-            }
+            Target::Tunnel { .. } => self.terms(target).map(|state| state.protection),
+            Target::Node(_) => routes.route(key).advertisement(target).protection,
         };
         stated.unwrap_or_default()
     }
@@ -433,15 +398,15 @@ impl Precedence {
     /// protection as the tunnel `target`. That tunnel then changes nothing for the others, which
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
     fn is_replica(&self, key: &RouteKey, target: Target, routes: &Routes) -> bool {
-        let Some((this, _)) = self.tunnels.get(&target) else { return false };
+        let Some(this) = self.terms(target) else { return false };
         if this.sharing.machine.is_some() || this.sharing.run.is_some() {
             return false;
         }
         let others = routes.upstreams(key).iter().filter(|upstream| upstream.place != target);
-        let agents =
-            others.filter_map(|other| self.tunnels.get(&other.place)).map(|(agent, _)| agent);
-        let mut peers = agents
-            .filter(|agent| agent.protection == this.protection && agent.audience == this.audience);
+        let agents = others.filter_map(|other| self.terms(other.place));
+        let mut peers = agents.filter(|agent| {
+            agent.protection == this.protection && agent.declaration == this.declaration
+        });
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
     }
 
@@ -461,17 +426,27 @@ impl Precedence {
     }
 
     /// Returns the part of a report that describes the other agents of an endpoint.
-    fn other_agents_report(&self, key: &RouteKey, upstreams: &[Target]) -> AccessReport {
-        let key = ShortKey::from_route_key(key);
-        let entries =
-            self.peer_protection.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
-        let mut nodes: BTreeSet<_> = entries.map(|((_, instance), _)| *instance).collect();
+    fn other_agents_report(
+        &self,
+        routes: &Routes,
+        key: &RouteKey,
+        upstreams: &[Target],
+    ) -> AccessReport {
+        let mut nodes = BTreeSet::new();
+        // A node whose tunnels are on standby is no upstream, but advertises a protection.
+        for (target, advertisement) in routes.route(key).advertisements {
+            if let Target::Node(instance) = target
+                && advertisement.protection.is_some()
+            {
+                nodes.insert(*instance);
+            }
+        }
         let mut agents = BTreeSet::new();
         for target in upstreams {
             match target {
                 Target::Node(instance) => nodes.insert(*instance),
                 Target::Tunnel { .. } => {
-                    agents.insert(self.tunnels.get(target).map(|(agent, _)| agent.instance))
+                    agents.insert(self.terms(*target).map(|state| state.instance))
                 }
             };
         }
@@ -481,46 +456,34 @@ impl Precedence {
     }
 }
 
-impl AgentProtection for Precedence {
+impl AgentProtection for Routing {
     fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
-        self.protection(key, target) >= Protection::Password
+        self.precedence.protection(self.routes(), key, target) >= Protection::Password
     }
 
     fn agents_behind(&self, key: &RouteKey, target: Target) -> Agents {
-        let declaration = match target {
-            Target::Tunnel { .. } => {
-                self.tunnels.get(&target).and_then(|(agent, _)| agent.audience)
-            }
-            Target::Node(instance) => {
-                self.peer_declarations.get(&(ShortKey::from_route_key(key), instance)).copied()
-            }
-        };
-        match declaration {
-            Some(declaration) => Agents::Declared(declaration),
-            None if self.is_protected(key, target) => Agents::Protected,
-            None => Agents::Undeclared,
-        }
+        self.precedence.agents_behind(self.routes(), key, target)
     }
 
     fn agent_restrictions(&self, target: Target) -> u16 {
-        self.tunnels.get(&target).map_or(0, |(agent, _)| agent.restrictions)
+        self.precedence.terms(target).map_or(0, |state| state.restrictions)
     }
 
     fn declared_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        Box::new(self.declared_keys.iter())
+        Box::new(self.precedence.declared_keys.iter())
     }
 
     fn advertised_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        let entries = self.advertised_protection.iter();
+        let entries = self.precedence.own_protection.iter();
         let entries = entries.filter(|(_, protection)| **protection != Protection::Filtered);
         Box::new(entries.map(|(key, _)| key))
     }
 
     fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        Box::new(self.keys_on_standby(StandbyCause::LessProtected))
+        Box::new(self.precedence.keys_on_standby(StandbyCause::LessProtected))
     }
 
     fn undeclared_standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        Box::new(self.keys_on_standby(StandbyCause::Undeclared))
+        Box::new(self.precedence.keys_on_standby(StandbyCause::Undeclared))
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::node::model::directory_entry::DirectoryEntry;
-use crate::routing::{AgentDistance, RouteKey, Routes, ShortKey, Target, Upstream};
+use crate::protocols::protection::Protection;
+use crate::routing::{Advertisement, RouteKey, Routes, Target, Upstream};
 
 /// The routes, and whether the workers lack any of their changes.
 #[derive(Default, Debug)]
@@ -27,18 +27,6 @@ impl Table {
         &mut self.routes
     }
 
-    /// Records the distance to the agent behind `target`. Returns whether it has changed.
-    pub(super) fn set_agent_distance(
-        &mut self,
-        key: &ShortKey,
-        target: Target,
-        distance: AgentDistance,
-    ) -> bool {
-        let has_changed = self.routes.set_agent_distance(key, target, distance);
-        self.has_changes |= has_changed;
-        has_changed
-    }
-
     /// Returns whether the routes have changed since the previous call.
     pub(super) fn take_changes(&mut self) -> bool {
         core::mem::take(&mut self.has_changes)
@@ -55,39 +43,30 @@ impl Table {
         upstreams.chain(shortcuts)
     }
 
-    /// Returns this node's directory entries about the state of its tunnels for `endpoint`.
-    pub(super) fn tunnel_states(&self, endpoint: &RouteKey) -> [DirectoryEntry; 3] {
-        let available = self.routes.availability(endpoint);
-        let local = self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote());
-        let is_complete = local.clone().all(|one| available.is_available(one.place));
-        let count: u32 = local.clone().map(|one| available.available_tunnels(*one)).sum();
-        // A silent shortcut counts too, because the node that it bypasses does not see its calls.
-        let shortcuts = self.routes.substitutes(endpoint).iter().map(|(target, _)| *target);
-        let mut tunnels = local.clone().map(|one| one.place).chain(shortcuts);
-        let has_silent = tunnels.any(|target| available.is_silent(target));
-        let responsive: u32 = local.clone().map(|one| available.responsive_tunnels(*one)).sum();
-        let distance = self.routes.agent_distances(endpoint).and_then(|distance| {
-            let usable = local.filter(|one| available.responsive_tunnels(**one) > 0);
-            usable.map(|one| distance(one.place)).min()
-        });
-        let key = ShortKey::from_route_key(endpoint);
-        [
-            DirectoryEntry::Available(key.clone(), (!is_complete).then_some(count)),
-            DirectoryEntry::AgentDistance(key.clone(), distance.unwrap_or_default()),
-            DirectoryEntry::Responsive(key, has_silent.then_some(responsive)),
-        ]
+    /// Returns what this node advertises about its tunnels for `endpoint`.
+    pub(super) fn own_advertisement(
+        &self,
+        endpoint: &RouteKey,
+        protection: Option<Protection>,
+    ) -> Advertisement {
+        let route = self.routes.route(endpoint);
+        let local = route.upstreams.iter().filter(|upstream| !upstream.place.is_remote());
+        let tunnels = local.map(|upstream| route.advertisement(upstream.place));
+        let mut shortcuts = self.routes.substitutes(endpoint).iter();
+        let has_silent_shortcut =
+            shortcuts.any(|(target, _)| route.advertisement(*target).is_silent());
+        Advertisement::of_node(tunnels, has_silent_shortcut, protection)
     }
 }
 
 impl TunnelCounts {
     pub(in crate::node::control_plane) fn new(routes: &Routes, endpoint: &RouteKey) -> Self {
-        let upstreams = routes.upstreams(endpoint);
-        let availability = routes.availability(endpoint);
-        let remote = upstreams.iter().filter_map(|upstream| match upstream.place {
-            Target::Node(node) => Some((node, availability.available_tunnels(*upstream))),
+        let route = routes.route(endpoint);
+        let remote = route.upstreams.iter().filter_map(|upstream| match upstream.place {
+            Target::Node(node) => Some((node, route.available_tunnels(*upstream))),
             Target::Tunnel { .. } => None,
         });
-        Self { local: count_local(upstreams), remote: remote.collect() }
+        Self { local: count_local(route.upstreams), remote: remote.collect() }
     }
 
     /// Returns the number of tunnels on this node.

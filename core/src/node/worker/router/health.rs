@@ -126,8 +126,9 @@ impl Health {
             && !self.fast_failures.has_suspects(now, endpoint)
         {
             debug_assert!(
-                routes
-                    .upstreams(endpoint)
+                signals
+                    .route
+                    .upstreams
                     .iter()
                     .all(|upstream| !signals.usability(*upstream).affects_rank(*upstream)),
                 "are_all_responsive omits a signal"
@@ -136,7 +137,7 @@ impl Health {
         }
         self.record_stable_connections(now);
         let is_healthy = |target| signals.has_healthy_path(target);
-        let mut upstreams = routes.upstreams(endpoint).to_vec();
+        let mut upstreams = signals.route.upstreams.to_vec();
         upstreams.retain(|one| !(is_forwarded && one.place.is_remote()));
         let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !is_forwarded);
         let mut shortcuts =

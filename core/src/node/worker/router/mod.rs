@@ -148,8 +148,8 @@ impl Router {
     ) -> Decision {
         self.loads.expire(now);
         let Attempt { is_forwarded, has_waited, is_cut_off, .. } = attempt;
-        let agents = self.routes.availability(&pending.endpoint);
-        let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, agents };
+        let route = self.routes.route(&pending.endpoint);
+        let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, route };
         let selection = Selection { routes: &self.routes, signals };
         if attempt.is_resumption {
             // The call gets no endpoint header, so that a node that cannot resume rejects it.
@@ -158,7 +158,7 @@ impl Router {
         }
         let mut decision = Decision::new(Verdict::Wait);
         if pending.endpoint.protocol == Protocol::Udp {
-            let upstreams = self.routes.upstreams(&pending.endpoint);
+            let upstreams = route.upstreams;
             match self.returning_clients.search(pending, &attempt.refused_at, upstreams, &signals) {
                 Search::Unnecessary => {}
                 Search::Ask(target) => {
@@ -191,7 +191,7 @@ impl Router {
         };
         let mut may_wait = !has_waited;
         if is_cut_off {
-            let targets = self.routes.upstreams(&pending.endpoint).iter().map(|one| one.place);
+            let targets = route.upstreams.iter().map(|one| one.place);
             for place in targets.filter(|target| is_unreachable(*target)) {
                 attempt.refused_at.push(FailedAttempt { place, failure: Failure::Stale });
                 // No route update can arrive.

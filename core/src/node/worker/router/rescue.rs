@@ -222,7 +222,7 @@ impl Router {
         }
         let mut add_if_silent = |id, endpoint: &RouteKey, target| {
             if matches!(target, Target::Node(node) if self.nodes.is_silent(node))
-                || self.routes.availability(endpoint).is_silent(target)
+                || self.routes.route(endpoint).advertisement(target).is_silent()
             {
                 calls.push((id, endpoint.clone(), target));
             }
@@ -264,8 +264,8 @@ impl Router {
         };
         let PendingCall { endpoint, head, .. } = pending;
         let target = destination.target;
-        let agents = self.routes.availability(&endpoint);
-        let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, agents };
+        let route = self.routes.route(&endpoint);
+        let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, route };
         if !signals.usability(Upstream { place: target, weight: 1 }).reaches_service() {
             return None;
         }
@@ -289,12 +289,11 @@ impl Router {
         flow: CallId,
         endpoint: &RouteKey,
     ) -> Option<OwnEvent> {
-        let agents = self.routes.availability(endpoint);
+        let route = self.routes.route(endpoint);
         let signals =
-            Signals { now, is_forwarded: false, nodes: &self.nodes, loads: &self.loads, agents };
-        let upstreams = self.routes.upstreams(endpoint);
+            Signals { now, is_forwarded: false, nodes: &self.nodes, loads: &self.loads, route };
         let (target, mut request) =
-            self.flow_moves.next_question(flow.conn, upstreams, &signals)?;
+            self.flow_moves.next_question(flow.conn, route.upstreams, &signals)?;
         add_endpoint_header(&mut request, target);
         Some(self.pings.send(now, Purpose::Session, request, target))
     }

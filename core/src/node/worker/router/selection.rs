@@ -10,8 +10,8 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::node::message::PendingCall;
 use crate::protocols::http1::rules;
 use crate::routing::{
-    Distances, FailedAttempt, Failure, LoadTag, Protocol, RouteKey, Routes, Selector, Target,
-    Upstream,
+    AgentDistance, Distances, FailedAttempt, Failure, LoadTag, Protocol, RouteKey, Routes,
+    Selector, Target, Upstream,
 };
 
 /// The routes and signals from which one attempt's target is selected.
@@ -47,14 +47,11 @@ impl Selection<'_> {
         let Attempt { has_waited, refusals, mut refused_at, .. } = attempt;
         let PendingCall { endpoint, head, tried, .. } = pending;
         let loads = self.signals.loads;
-        let upstreams = self.routes.upstreams(endpoint);
+        let upstreams = self.signals.route.upstreams;
         let has_alternative = upstreams.len() > 1;
         let profile = has_alternative.then(|| loads.profile(endpoint, head));
-        let distances = if has_alternative {
-            self.distances(endpoint, upstreams, link_rtt)
-        } else {
-            Distances::default()
-        };
+        let distances =
+            if has_alternative { self.distances(link_rtt) } else { Distances::default() };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
         let client = head.fields.get(rules::CONNECTION_ID_HEADER);
@@ -228,18 +225,15 @@ impl Selection<'_> {
             .collect()
     }
 
-    fn distances(
-        &self,
-        endpoint: &RouteKey,
-        upstreams: &[Upstream],
-        link_rtt: impl Fn(InstanceId) -> Option<Duration>,
-    ) -> Distances {
+    fn distances(&self, link_rtt: impl Fn(InstanceId) -> Option<Duration>) -> Distances {
+        let route = self.signals.route;
+        let has_distant_agent =
+            route.advertisements.iter().any(|(_, agents)| agents.distance != AgentDistance::NEAR);
         // An agent opens an extra tunnel while large bodies fill its link. That tunnel seems distant
         // because its pings queue behind those bodies, although it exists for the other calls.
-        let is_congested =
-            || upstreams.iter().any(|upstream| self.signals.loads.is_busy(upstream.place));
-        let agent_distance = self.routes.agent_distances(endpoint).filter(|_| !is_congested());
-        Distances::new(upstreams, |target| {
+        let counts_agents = has_distant_agent
+            && !route.upstreams.iter().any(|upstream| self.signals.loads.is_busy(upstream.place));
+        Distances::new(route.upstreams, |target| {
             let to_node = match target {
                 // Gossip measures no distance where UDP is blocked, so a link's measurement is the
                 // fallback. Without either, the node counts as near.
@@ -248,8 +242,11 @@ impl Selection<'_> {
                 }
                 Target::Tunnel { .. } => Duration::ZERO,
             };
-            let to_agent = agent_distance.as_ref().map(|distance| distance(target).to_duration());
-            to_node + to_agent.unwrap_or_default()
+            if counts_agents {
+                to_node + route.advertisement(target).distance.to_duration()
+            } else {
+                to_node
+            }
         })
     }
 }

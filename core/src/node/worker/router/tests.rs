@@ -5,7 +5,7 @@ use crate::node::worker::test_kit::{at, conns, peers};
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::CONNECTION_ID_HEADER;
 use crate::protocols::udp::SessionSearch;
-use crate::routing::{RouteChange, ShortKey};
+use crate::routing::{Advertisement, RouteChange};
 use http::Method;
 
 const FIRST: Target = Target::Node(InstanceId(1));
@@ -36,17 +36,18 @@ fn router(endpoint: &RouteKey, targets: &[Target], fault: Option<Fault>) -> Rout
     for target in targets {
         routes.update(&RouteChange::insert(endpoint.clone(), *target, 1));
     }
-    let short = ShortKey::from_route_key(endpoint);
+    let mut agents = Advertisement::default();
     match fault {
         Some(Fault::LinkFailed) => {
             _ = router.mark_link_failed(at(0), InstanceId(1), &Limits::default());
         }
         Some(Fault::LinkSilent) => _ = router.set_link_silent(InstanceId(1), true),
         Some(Fault::NodeDraining) => router.mark_draining(InstanceId(1)),
-        Some(Fault::TunnelsSilent) => _ = routes.set_responsive(&short, FIRST, Some(0)),
-        Some(Fault::AgentsUnavailable) => routes.set_available(&short, FIRST, Some(0)),
+        Some(Fault::TunnelsSilent) => agents.responsive = Some(0),
+        Some(Fault::AgentsUnavailable) => agents.available = Some(0),
         None => {}
     }
+    routes.set_advertisement(endpoint, FIRST, agents);
     router.set_routes(Arc::new(routes));
     router
 }

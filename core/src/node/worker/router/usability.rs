@@ -1,12 +1,12 @@
 //! Answers how usable a target is. Every choice of a target starts from this answer.
 //!
-//! A new signal about links, tunnels or agents is a field of the router, which
+//! A new signal is a field of the [route's](Route) advertisements or of the router, which
 //! [`Signals::usability`] reads. What the results of calls show about a service concerns only new
 //! calls, and goes into [`Health::rank`](super::health::Health::rank), which builds on this answer.
 
 use super::nodes::Nodes;
 use crate::basics::time::Instant;
-use crate::routing::{EndpointAvailability, Loads, PeerHealth, Target, Upstream};
+use crate::routing::{Loads, PeerHealth, Route, Target, Upstream};
 
 /// What is known about the way to the services behind one target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,8 +47,8 @@ pub(super) struct Signals<'a> {
     pub(super) is_forwarded: bool,
     pub(super) nodes: &'a Nodes,
     pub(super) loads: &'a Loads,
-    /// What the agents of the call's endpoint have reported.
-    pub(super) agents: EndpointAvailability<'a>,
+    /// The route of the call's endpoint.
+    pub(super) route: Route<'a>,
 }
 
 impl Signals<'_> {
@@ -56,14 +56,15 @@ impl Signals<'_> {
     pub(super) fn usability(&self, upstream: Upstream) -> Usability {
         let target = upstream.place;
         let has_silent_link = matches!(target, Target::Node(node) if self.nodes.is_silent(node));
+        let agents = self.route.advertisement(target);
         Usability {
             path: self.path(target),
-            is_silent: has_silent_link || self.agents.is_silent(target),
-            available_tunnels: self.agents.available_tunnels(upstream),
+            is_silent: has_silent_link || agents.is_silent(),
+            available_tunnels: agents.available_of(upstream.weight),
             responsive_tunnels: if has_silent_link {
                 0
             } else {
-                self.agents.responsive_tunnels(upstream)
+                agents.responsive_of(upstream.weight)
             },
         }
     }
@@ -81,7 +82,7 @@ impl Signals<'_> {
     /// Returns `true` if no signal [affects the rank](Usability::affects_rank) of any target, without
     /// visiting the targets.
     pub(super) fn are_all_responsive(&self) -> bool {
-        self.agents.is_fully_responsive() && !self.nodes.is_any_silent()
+        !self.route.needs_ranking() && !self.nodes.is_any_silent()
     }
 
     /// Returns [`Usability::path`] alone, which load balancing needs several times for each target.

@@ -29,17 +29,17 @@ impl AgentConnection {
 
     #[cold]
     pub(super) fn perform_silence_step(&mut self, now: Instant, step: Step) {
-        let Some(registration) = &self.registration else { return };
+        let Some(registration) = &mut self.registration else { return };
         match step {
             Step::Ping => self.stage.handle_rpc_input(now, rpc::Input::Ping),
             Step::ReportSilent | Step::ReportResponsive => {
-                let endpoint = registration.key.clone();
                 let is_silent = step == Step::ReportSilent;
                 // A shortcut is not ranked like an upstream, but avoided while it is unconfirmed.
                 if is_silent && registration.bypassed_node.is_some() {
                     self.actions.push_back(Action::TunnelUnresponsive);
                 }
-                self.actions.push_back(Action::TunnelSilence { endpoint, is_silent });
+                registration.origin.state.is_silent = is_silent;
+                self.actions.push_back(registration.state_report());
             }
         }
     }
