@@ -109,6 +109,23 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::file_watch::FileWatch;
+    use std::fs::{self, File};
+    use std::time::SystemTime;
+
+    #[test]
+    fn configuration_is_read_only_once_it_is_complete() {
+        let file = std::env::temp_dir().join(format!("pico-complete-{}", std::process::id()));
+        let load = || FileWatch::before_first_load(Vec::new()).poll(|| read_cached(&file));
+        fs::write(&file, "text").unwrap();
+        assert_eq!(load(), None);
+
+        forget_cached(&file);
+        let written = File::options().write(true).open(&file).unwrap();
+        written.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert_eq!(load(), Some(Ok("text".into())));
+        fs::remove_file(&file).unwrap();
+    }
 
     #[test]
     fn text_is_decoded_from_utf8_or_utf16_with_a_byte_order_mark() {

@@ -364,19 +364,6 @@ mod tests {
     }
 
     #[test]
-    fn starting_process_reads_its_configuration_only_once_it_is_complete() {
-        let rig = Rig::new("starting");
-        fs::write(&rig.file, "half").unwrap();
-        let load = || crate::parse::text::read_cached(&rig.file);
-        let (result, _) = with_policy(Policy::WaitUntil(system_now()), load);
-        assert!(result.is_err(), "{result:?}");
-
-        crate::parse::text::forget_cached(&rig.file);
-        write_backdated(&rig.file, "whole");
-        assert_eq!(wait_for_writers(load), Ok("whole".into()));
-    }
-
-    #[test]
     fn failed_load_is_repeated_and_reported_once() {
         let mut rig = Rig::new("failed");
         assert!(rig.watch.record(Some("wrong")));
