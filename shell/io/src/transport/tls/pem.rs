@@ -1,7 +1,7 @@
-//! A lenient parser for PEM files (RFC 7468). Error messages never quote the file, because it may
-//! contain a private key.
+//! Reads PEM files (RFC 7468), and explains common mistakes. Error messages never quote the file,
+//! because it may contain a private key.
 
-use data_encoding::{BASE64, BASE64_NOPAD};
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
 /// The certificates, keys and CRLs of a PEM file, in file order.
@@ -15,10 +15,19 @@ pub(super) struct Pem {
 impl Pem {
     /// Parses a PEM file, or describes what is wrong with it.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, &'static str> {
+        let lines = lines(bytes)?;
         let mut pem = Self::default();
         let mut unsupported = None;
-        for Section { label, text } in sections(lines(bytes)?)? {
-            pem.add(label, &text)?;
+        // rustls silently skips a section whose BEGIN line is damaged, which could drop a CRL. So
+        // pair the boundaries here, and decode one section at a time.
+        let mut boundaries = lines.iter().enumerate().filter(|(_, line)| line.contains(DASHES));
+        while let Some((first, begin)) = boundaries.next() {
+            let label = parse_label(begin, "BEGIN ")?;
+            let (last, end) = boundaries.next().ok_or(TRUNCATED_MESSAGE)?;
+            if parse_label(end, "END ")? != label {
+                return Err(UNPAIRED_BOUNDARY_MESSAGE);
+            }
+            pem.add(label, &lines[first..=last].join("\n"))?;
             unsupported = unsupported.or_else(|| unsupported_format(label));
         }
         let is_empty = pem.certificates.is_empty() && pem.keys.is_empty() && pem.crls.is_empty();
@@ -43,27 +52,29 @@ impl Pem {
         }
     }
 
-    fn add(&mut self, label: &[u8], text: &[u8]) -> Result<(), &'static str> {
+    fn add(&mut self, label: &str, section: &str) -> Result<(), &'static str> {
         // OpenSSL's legacy format (before PKCS #8) marks encryption with a `Proc-Type:` header.
-        if label == b"ENCRYPTED PRIVATE KEY" || text.contains(&b':') {
+        if label == "ENCRYPTED PRIVATE KEY" || section.contains(':') {
             return Err(
                 "the private key is encrypted: remove the passphrase with openssl pkey -in OLD \
                  -out NEW",
             );
         }
-        if label == b"TRUSTED CERTIFICATE" {
-            return Err(
-                "the TRUSTED CERTIFICATE format is specific to OpenSSL: convert the file with \
-                 openssl x509 -in OLD -out NEW",
-            );
-        }
-        let der = || BASE64.decode(text).map_err(|_| INVALID_BASE64_MESSAGE);
         match label {
-            b"CERTIFICATE" | b"X509 CERTIFICATE" => self.certificates.push(der()?.into()),
-            b"PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
-            b"RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
-            b"EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der()?.into())),
-            b"X509 CRL" | b"CRL" => self.crls.push(der()?.into()),
+            "CERTIFICATE" => self.certificates.push(decode(section)?),
+            "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => {
+                self.keys.push(decode(section)?)
+            }
+            "X509 CRL" => self.crls.push(decode(section)?),
+            // rustls does not know these two old labels.
+            "X509 CERTIFICATE" => self.add("CERTIFICATE", &section.replace(" X509 ", " "))?,
+            "CRL" => self.add("X509 CRL", &section.replace(" CRL-", " X509 CRL-"))?,
+            "TRUSTED CERTIFICATE" => {
+                return Err(
+                    "the TRUSTED CERTIFICATE format is specific to OpenSSL: convert the file with \
+                     openssl x509 -in OLD -out NEW",
+                );
+            }
             // Ignore other sections, such as EC parameters and public keys, which are redundant.
             _ => {}
         }
@@ -75,10 +86,11 @@ impl Pem {
 /// may be unusable, such as a CA's encrypted key.
 pub fn parse_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     let mut certificates = Vec::new();
-    for Section { mut text, .. } in sections(certificate_lines(lines(bytes)?))? {
-        text.retain(|byte| !byte.is_ascii_whitespace());
-        let encoding = if text.ends_with(b"=") { &BASE64 } else { &BASE64_NOPAD };
-        certificates.push(encoding.decode(&text).map_err(|_| INVALID_BASE64_MESSAGE)?.into());
+    for section in lines(bytes)?.chunk_by(|_, next| !next.starts_with(BEGIN)) {
+        // A certificate that was pasted into a template has its first line twice.
+        if section[0] == "-----BEGIN CERTIFICATE-----" && section.len() > 1 {
+            certificates.push(decode(&section.join("\n"))?);
+        }
     }
     if certificates.is_empty() {
         // The rest of the file may explain why.
@@ -87,71 +99,23 @@ pub fn parse_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     if certificates.is_empty() { Err("the file contains no certificate") } else { Ok(certificates) }
 }
 
-/// Drops all text outside the sections that contain certificates.
-fn certificate_lines<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Vec<&'a [u8]> {
-    const FIRST: &[u8] = b"-----BEGIN CERTIFICATE-----";
-    const LAST: &[u8] = b"-----END CERTIFICATE-----";
-    let mut kept = Vec::new();
-    let mut is_inside = false;
-    for line in lines {
-        if is_inside && line.starts_with(LAST) {
-            kept.push(LAST);
-            is_inside = false;
-        } else if line == FIRST {
-            // A certificate that was pasted into a template has this line twice.
-            if kept.last() != Some(&FIRST) {
-                kept.push(line);
-            }
-            is_inside = true;
-        } else if is_inside {
-            kept.push(line);
-        }
+fn decode<T: PemObject>(section: &str) -> Result<T, &'static str> {
+    match T::from_pem_slice(section.as_bytes()) {
+        Ok(object) => Ok(object),
+        Err(pem::Error::MissingSectionEnd { .. }) => Err(TRUNCATED_MESSAGE),
+        Err(_) => Err(INVALID_BASE64_MESSAGE),
     }
-    kept
-}
-
-/// The text between a BEGIN line and its END line, without line breaks.
-struct Section<'a> {
-    label: &'a [u8],
-    text: Vec<u8>,
-}
-
-/// Groups lines into sections, and skips the text between the sections.
-fn sections<'a>(
-    lines: impl IntoIterator<Item = &'a [u8]>,
-) -> Result<Vec<Section<'a>>, &'static str> {
-    let mut complete = Vec::new();
-    let mut open = None;
-    for line in lines {
-        match (&mut open, parse_boundary(line)?) {
-            (None, None) => {}
-            (None, Some(Boundary::Begin(label))) => {
-                open = Some(Section { label, text: Vec::new() });
-            }
-            (Some(section), None) => section.text.extend_from_slice(line),
-            (Some(section), Some(Boundary::End(label))) if section.label == label => {
-                complete.extend(open.take());
-            }
-            (None, Some(Boundary::End(_))) | (Some(_), Some(_)) => {
-                return Err(UNPAIRED_BOUNDARY_MESSAGE);
-            }
-        }
-    }
-    if open.is_some() {
-        return Err("the file is truncated: check that it was written completely");
-    }
-    Ok(complete)
 }
 
 /// Describes a section that is commonly mistaken for a certificate or a TLS key.
-fn unsupported_format(label: &[u8]) -> Option<&'static str> {
+fn unsupported_format(label: &str) -> Option<&'static str> {
     Some(match label {
-        b"DSA PRIVATE KEY" => "DSA keys are not supported: use RSA, ECDSA or Ed25519",
-        b"OPENSSH PRIVATE KEY" => "the file is an SSH key: use the certificate's private key",
-        b"PKCS7" => {
+        "DSA PRIVATE KEY" => "DSA keys are not supported: use RSA, ECDSA or Ed25519",
+        "OPENSSH PRIVATE KEY" => "the file is an SSH key: use the certificate's private key",
+        "PKCS7" => {
             "the file is PKCS #7: convert it with openssl pkcs7 -print_certs -in OLD -out NEW"
         }
-        b"CERTIFICATE REQUEST" | b"NEW CERTIFICATE REQUEST" => {
+        "CERTIFICATE REQUEST" | "NEW CERTIFICATE REQUEST" => {
             "the file is a certificate signing request (CSR): use the certificate that the CA issued"
         }
         _ => return None,
@@ -159,7 +123,7 @@ fn unsupported_format(label: &[u8]) -> Option<&'static str> {
 }
 
 /// Checks that the file looks like PEM and returns its trimmed, non-empty lines.
-fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = &[u8]>, &'static str> {
+fn lines(bytes: &[u8]) -> Result<Vec<String>, &'static str> {
     let text = match bytes {
         [] => return Err("the file is empty"),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err("the file is UTF-16: save it as UTF-8"),
@@ -178,36 +142,27 @@ fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = &[u8]>, &'static str> {
         }
         [..] => bytes,
     };
-    if !text.windows(BEGIN.len()).any(|part| part == BEGIN) {
+    let text = String::from_utf8_lossy(text);
+    if !text.contains(BEGIN) {
         return Err("the file is not PEM: no line starts with -----BEGIN");
     }
-    let lines = text.split(|byte| matches!(byte, b'\n' | b'\r'));
-    Ok(lines.map(<[u8]>::trim_ascii).filter(|line| !line.is_empty()))
+    let lines = text.split(['\n', '\r']).map(str::trim_ascii);
+    Ok(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
-enum Boundary<'a> {
-    Begin(&'a [u8]),
-    End(&'a [u8]),
+/// Returns the label of a line that must be a boundary with this keyword.
+fn parse_label<'a>(line: &'a str, keyword: &str) -> Result<&'a str, &'static str> {
+    match line.strip_prefix(DASHES).and_then(|rest| rest.strip_suffix(DASHES)) {
+        Some(inner) if !inner.contains('-') => {
+            inner.strip_prefix(keyword).ok_or(UNPAIRED_BOUNDARY_MESSAGE)
+        }
+        Some(_) | None => Err(JOINED_LINES_MESSAGE),
+    }
 }
 
-/// Parses a BEGIN or END line. Returns `None` for any other line.
-fn parse_boundary(line: &[u8]) -> Result<Option<Boundary<'_>>, &'static str> {
-    let (rest, make): (_, fn(_) -> _) = if let Some(rest) = line.strip_prefix(BEGIN) {
-        (rest, Boundary::Begin)
-    } else if let Some(rest) = line.strip_prefix(END) {
-        (rest, Boundary::End)
-    } else if line.windows(DASHES.len()).any(|part| part == DASHES) {
-        return Err(JOINED_LINES_MESSAGE);
-    } else {
-        return Ok(None);
-    };
-    let label = rest.strip_suffix(DASHES).ok_or(JOINED_LINES_MESSAGE)?;
-    if label.contains(&b'-') { Err(JOINED_LINES_MESSAGE) } else { Ok(Some(make(label))) }
-}
-
-const BEGIN: &[u8] = b"-----BEGIN ";
-const END: &[u8] = b"-----END ";
-const DASHES: &[u8] = b"-----";
+const BEGIN: &str = "-----BEGIN ";
+const DASHES: &str = "-----";
+const TRUNCATED_MESSAGE: &str = "the file is truncated: check that it was written completely";
 const UNPAIRED_BOUNDARY_MESSAGE: &str =
     "the BEGIN and END lines do not match: part of the file is missing";
 const INVALID_BASE64_MESSAGE: &str = "the file is damaged: the text between BEGIN and END is not \
@@ -239,6 +194,9 @@ mod tests {
         assert_eq!(read(both.trim_end()), (1, 1));
         let parameters = "-----BEGIN EC PARAMETERS-----\nBggq\n-----END EC PARAMETERS-----\n";
         assert_eq!(read(&format!("{parameters}{KEY}")), (0, 1));
+        assert_eq!(read(&CERT.replace("CERT", "X509 CERT")), (1, 0), "an old label");
+        let damaged = "-----BEGIN PUBLIC KEY-----\n?\n-----END PUBLIC KEY-----\n";
+        assert_eq!(read(&format!("{damaged}{KEY}")), (0, 1), "an unused section");
     }
 
     #[test]
@@ -246,6 +204,8 @@ mod tests {
         let expected = Pem::parse(CERT.as_bytes()).unwrap().certificates;
         for text in [
             KEY.replace("PRIVATE", "ENCRYPTED PRIVATE") + CERT,
+            KEY.replace("c2V", "Proc-Type: 4,ENCRYPTED\nc2V") + CERT,
+            format!("{}{CERT}", &KEY[..37]),
             CERT.replace("CERT", "TRUSTED CERT") + CERT,
             format!("# ----- Our CA -----\n{CERT}"),
             format!("-----BEGIN CERTIFICATE-----\n{CERT}-----END CERTIFICATE-----"),
@@ -273,6 +233,9 @@ mod tests {
         let count = |bytes: &[u8]| Pem::parse_crls(bytes).map(|pem| pem.crls.len());
         assert_eq!((count(&pem.repeat(2)), count(&der)), (Ok(2), Ok(1)));
         assert!(count(&[&pem[..], &der].concat()).unwrap_err().contains("mixes"));
+        assert_eq!(count(CERT.replace("CERTIFICATE", "CRL").as_bytes()), Ok(1), "an old label");
+        let joined = [pem.trim_ascii_end(), &pem[..]].concat();
+        assert!(count(&joined).unwrap_err().contains("line breaks"), "no list is skipped");
     }
 
     #[test]
@@ -288,7 +251,7 @@ mod tests {
             (&KEY[..40], "truncated"),
             (&KEY.replace("END PRIVATE", "END PUBLIC"), "do not match"),
             (&format!("{}{CERT}", &KEY[..37]), "do not match"),
-            (&KEY.replace("c2VjcmV0", "c2VjcmV"), "damaged"),
+            (&KEY.replace("c2VjcmV0", "c2Vjc"), "damaged"),
             (&KEY.replace("c2VjcmV0", "c2Vj?mV0"), "damaged"),
             (&KEY.replace("PRIVATE", "ENCRYPTED PRIVATE"), "encrypted"),
             (old, "encrypted"),
