@@ -1,5 +1,9 @@
 //! The `_acme-challenge` zones, and the responses to DNS queries for them (RFC 1035 and, for EDNS,
 //! RFC 6891).
+//!
+//! The shell's `simple-dns` cannot serve as the codec of a server. Version 0.13 rejects queries for
+//! record types that it does not know, misplaces the EDNS version and the extended response code,
+//! and allocates memory for as many records as a header claims.
 
 use crate::basics::prelude::*;
 
