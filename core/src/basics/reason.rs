@@ -5,13 +5,14 @@ mod cause;
 pub(crate) use cause::Blame;
 
 use cause::Cause;
+use strum::VariantArray;
 use thiserror::Error;
 
 /// The reason why a request, call, tunnel or connection failed, was rejected or was closed.
 ///
 /// Each reason maps to exactly one HTTP status, one WebSocket close code, one RPC code and one
 /// stable error code. `spec/errors.md` lists them.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Error)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Error, VariantArray)]
 #[non_exhaustive]
 pub enum Reason {
     // Malformed input.
@@ -213,56 +214,16 @@ impl Codes {
 
 impl Reason {
     /// All reasons, indexed by RPC code.
-    pub const ALL: [Self; 48] = [
-        Self::Closed,
-        Self::Internal,
-        Self::Canceled,
-        Self::ConnectionLost,
-        Self::BadRequest,
-        Self::BadFraming,
-        Self::MissingEndpoint,
-        Self::InvalidEndpoint,
-        Self::BadResponse,
-        Self::BadFrame,
-        Self::BadText,
-        Self::NotFound,
-        Self::MethodNotAllowed,
-        Self::UpgradeRequired,
-        Self::NotImplemented,
-        Self::Unauthenticated,
-        Self::Forbidden,
-        Self::ProtocolError,
-        Self::FlowControl,
-        Self::UnsupportedData,
-        Self::VersionMismatch,
-        Self::HeadTooLarge,
-        Self::HeadTimeout,
-        Self::BodyTimeout,
-        Self::UpstreamTimeout,
-        Self::WriteTimeout,
-        Self::HeartbeatTimeout,
-        Self::IdleTimeout,
-        Self::MessageTooBig,
-        Self::StreamLimit,
-        Self::Overloaded,
-        Self::NoUpstream,
-        Self::UpstreamLost,
-        Self::ServiceUnreachable,
-        Self::VerifierUnavailable,
-        Self::Draining,
-        Self::NotMine,
-        Self::InvalidQuery,
-        Self::UnknownNode,
-        Self::NodeUnreachable,
-        Self::NodeTimeout,
-        Self::TargetTooLong,
-        Self::LoopDetected,
-        Self::QuotaExceeded,
-        Self::Paused,
-        Self::Misdirected,
-        Self::ServiceReset,
-        Self::RouteUnreachable,
-    ];
+    #[expect(clippy::as_conversions, clippy::indexing_slicing, reason = "checked when compiling")]
+    pub const ALL: [Self; Self::VARIANTS.len()] = {
+        let mut all = [Self::Closed; Self::VARIANTS.len()];
+        let mut remaining = Self::VARIANTS;
+        while let [reason, rest @ ..] = remaining {
+            all[reason.codes().rpc as usize] = *reason;
+            remaining = rest;
+        }
+        all
+    };
 
     /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
     pub const fn codes(self) -> Codes {
@@ -422,8 +383,5 @@ const fn row(reason: Reason) -> Row {
             ("service_reset", 502, 1014, 46, Opaque, BAD_INPUT, &[PeerReset, CalleeGone]),
         RouteUnreachable => ("route_unreachable", 502, 1011, 47, RouteDown, BAD_INPUT, &[]),
     };
-    #[expect(clippy::as_conversions, reason = "`usize::from` is not const")]
-    let index = rpc as usize;
-    debug_assert!(index < Reason::ALL.len(), "`Reason::ALL` lacks this reason");
     Row { codes: Codes { code, status, close, rpc }, retry, cause, endings }
 }

@@ -4,6 +4,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::Fields;
+use strum::{IntoStaticStr, VariantArray};
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
@@ -136,7 +137,8 @@ impl SharingTerms {
 }
 
 /// A limit on the clients that can reach an endpoint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 #[non_exhaustive]
 pub enum Restriction {
     /// The server's rule rejects every client of this listener.
@@ -169,21 +171,7 @@ pub enum Restriction {
 
 impl Restriction {
     /// All restrictions, in the order in which they are listed.
-    pub(crate) const ALL: [Self; 13] = [
-        Self::Blocked,
-        Self::Private,
-        Self::Token,
-        Self::Password,
-        Self::Certificate,
-        Self::Networks,
-        Self::Requests,
-        Self::Login,
-        Self::Link,
-        Self::Denylist,
-        Self::PublicPaths,
-        Self::Undeclared,
-        Self::Local,
-    ];
+    pub(crate) const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns the bit in the first two bytes of an ACCESS frame, read as a little-endian number.
     pub(crate) const fn bit(self) -> u16 {
@@ -209,7 +197,7 @@ impl Restriction {
     }
 
     pub(crate) fn from_bits(bits: u16) -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().filter(move |restriction| bits & restriction.bit() != 0)
+        Self::ALL.iter().copied().filter(move |restriction| bits & restriction.bit() != 0)
     }
 
     /// Returns whether an HTTP listener with this restriction counts as protected.
@@ -218,22 +206,8 @@ impl Restriction {
     }
 
     /// Returns the name used in JSON output.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Blocked => "blocked",
-            Self::Private => "private",
-            Self::Token => "token",
-            Self::Password => "password",
-            Self::Certificate => "certificate",
-            Self::Networks => "networks",
-            Self::Requests => "requests",
-            Self::Login => "login",
-            Self::Link => "link",
-            Self::Denylist => "denylist",
-            Self::PublicPaths => "public_paths",
-            Self::Undeclared => "undeclared",
-            Self::Local => "local",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 

@@ -8,6 +8,7 @@ use crate::basics::seed::fnv1a;
 use crate::routing::EndpointId;
 use core::fmt::Write as _;
 use core::ops::RangeInclusive;
+use strum::{IntoStaticStr, VariantArray};
 
 /// A record that an operator has revoked tokens or tunnels.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -24,7 +25,8 @@ pub struct Revocation {
 }
 
 /// The kind of object that a [`Revocation`] applies to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum Revoked {
     /// The token with the given ID (`jti`), regardless of when it was issued.
     Token,
@@ -133,7 +135,7 @@ impl Revocation {
     fn read(entry: &EndpointId) -> Option<Self> {
         let mut parts = entry.as_str().strip_prefix(PREFIX)?.splitn(4, '.');
         let letter = parts.next()?.as_bytes();
-        let of = Revoked::ALL.into_iter().find(|of| letter == [of.code_letter()])?;
+        let of = *Revoked::VARIANTS.iter().find(|of| letter == [of.code_letter()])?;
         let mut time = || {
             let digits = parts.next()?;
             u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)
@@ -146,9 +148,6 @@ impl Revocation {
 }
 
 impl Revoked {
-    /// All kinds of revocation.
-    pub const ALL: [Self; 4] = [Self::Token, Self::Subject, Self::Endpoint, Self::Tunnels];
-
     /// Returns whether revocations of this kind can be limited to one issuer.
     pub(crate) const fn supports_issuer(self) -> bool {
         matches!(self, Self::Token | Self::Subject)
@@ -164,13 +163,8 @@ impl Revoked {
     }
 
     /// Returns the name of this kind in the admin API and in logs.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Token => "token",
-            Self::Subject => "subject",
-            Self::Endpoint => "endpoint",
-            Self::Tunnels => "tunnels",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 
@@ -292,7 +286,7 @@ mod tests {
         assert_eq!(revocation.key(), entry);
         assert_eq!(Revocation::from_key(entry.as_bytes()), Some(revocation.clone()));
         assert_eq!(revocation.name.text(), "system:serviceaccount:Shop:ci");
-        for of in Revoked::ALL {
+        for &of in Revoked::VARIANTS {
             let one = Revocation { of, ..revocation.clone() };
             assert_eq!(Revocation::from_key(one.key().as_bytes()), Some(one));
         }

@@ -132,7 +132,7 @@ impl<'a> Audience<'a> {
                 has(*kind)
             }
         };
-        Restriction::ALL.into_iter().filter(applies).collect()
+        Restriction::ALL.iter().copied().filter(applies).collect()
     }
 
     /// Returns whether some paths are exempt from the server's credentials or, if it requires none,

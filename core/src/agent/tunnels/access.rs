@@ -149,7 +149,7 @@ impl AccessView {
             self.local_restrictions.contains(one)
                 || complete && reports.iter().all(|report| report.restrictions.contains(one))
         };
-        let mut restrictions: Vec<_> = Restriction::ALL.into_iter().filter(applies).collect();
+        let mut restrictions: Vec<_> = Restriction::ALL.iter().copied().filter(applies).collect();
         // A TCP client cannot present both a token and a password.
         if applies(&Restriction::Blocked)
             || applies(&Restriction::Private) && applies(&Restriction::Password)

@@ -3,6 +3,7 @@
 use super::Malformed;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use strum::IntoStaticStr;
 
 /// A node's name, chosen by the operator: 1 to 64 ASCII letters, digits, `-`, `.`, `_` or `~`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -32,7 +33,8 @@ impl core::fmt::Display for NodeId {
 }
 
 /// The state of a member, in order of increasing severity.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum State {
     /// The member has announced that it is alive.
     Alive,
@@ -64,14 +66,8 @@ impl State {
     }
 
     /// Returns the state's name in the status API and in metric labels.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Alive => "alive",
-            Self::Leaving => "leaving",
-            Self::Suspect => "suspect",
-            Self::Dead => "dead",
-            Self::Left => "left",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 
     /// Returns `true` for the live states: `Alive`, `Leaving` and `Suspect`. Only live nodes are

@@ -2,9 +2,10 @@
 
 use super::Address;
 use crate::basics::id::WorkerId;
+use strum::VariantArray;
 
 /// A part of the driver that receives messages from state machines.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, VariantArray)]
 pub enum Recipient {
     /// The writer of the state directory.
     Storage,
@@ -27,18 +28,6 @@ pub enum Recipient {
 }
 
 impl Recipient {
-    const ALL: [Self; 9] = [
-        Self::Storage,
-        Self::Acme,
-        Self::Passwords,
-        Self::Webhook,
-        Self::Preface,
-        Self::Inspector,
-        Self::Resolver,
-        Self::Login,
-        Self::Tokens,
-    ];
-
     /// Returns the recipient's own [`Address`]. The highest worker IDs are reserved for these.
     pub const fn address(self) -> Address {
         let index = match self {
@@ -58,7 +47,7 @@ impl Recipient {
     /// Returns the recipient at `address`, or `None` if that is the address of a state machine.
     pub fn from_address(address: Address) -> Option<Self> {
         let Address::Worker(WorkerId(id)) = address else { return None };
-        Self::ALL.get(usize::from(u16::MAX - id)).copied()
+        Self::VARIANTS.get(usize::from(u16::MAX - id)).copied()
     }
 }
 
@@ -68,7 +57,7 @@ mod tests {
 
     #[test]
     fn each_recipient_has_an_address_of_its_own() {
-        for recipient in Recipient::ALL {
+        for &recipient in Recipient::VARIANTS {
             assert_eq!(Recipient::from_address(recipient.address()), Some(recipient));
         }
         for machine in [Address::Node, Address::Verifier, Address::Worker(WorkerId(0))] {

@@ -5,6 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::protection::Restriction;
 use crate::routing::{EndpointId, Target};
+use strum::IntoStaticStr;
 
 /// What has happened to a resumable TCP connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,7 +89,8 @@ pub struct ListenerAccess {
 }
 
 /// Why a draining node stopped waiting for its agents to move.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum StrandedCause {
     /// All other nodes have stopped or are draining too.
     NoOtherNode,
@@ -100,12 +102,8 @@ pub enum StrandedCause {
 
 impl StrandedCause {
     /// Returns the name used in logs.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::NoOtherNode => "no_other_node",
-            Self::SameNode => "same_node",
-            Self::GracePeriod => "grace_period",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 }
 

@@ -68,13 +68,7 @@ impl DriverRequest {
             Self::Webhook(_) => Recipient::Webhook,
             Self::PassthroughRules(_) => Recipient::Preface,
         };
-        let to = recipient.address();
-        debug_assert_eq!(
-            Recipient::from_address(to),
-            Some(recipient),
-            "missing from `Recipient::ALL`"
-        );
-        Action::Letter { to, letter: Message::Driver(self) }
+        Action::Letter { to: recipient.address(), letter: Message::Driver(self) }
     }
 }
 

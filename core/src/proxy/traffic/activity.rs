@@ -8,6 +8,7 @@ use super::{Cause, Counts, SparseCounts};
 use crate::basics::prelude::*;
 use crate::basics::reason::{Blame, Reason};
 use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantArray};
 
 /// The traffic of an endpoint within a window, at one node or at several.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -32,9 +33,11 @@ pub(crate) struct Activity {
 }
 
 /// The condition of an endpoint, from best to worst.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum State {
     /// The endpoint has recent traffic, and its last agent has shut down cleanly.
+    #[strum(serialize = "offline")]
     Stopped,
     Idle,
     Ok,
@@ -258,15 +261,7 @@ impl Activity {
 
 impl State {
     /// All states, from best to worst.
-    pub(crate) const ALL: [Self; 7] = [
-        Self::Stopped,
-        Self::Idle,
-        Self::Ok,
-        Self::Slow,
-        Self::Unhealthy,
-        Self::Failing,
-        Self::Offline,
-    ];
+    pub(crate) const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns whether the endpoint has no agent.
     pub(crate) const fn is_offline(self) -> bool {
@@ -274,15 +269,8 @@ impl State {
     }
 
     /// Returns the name used in the status API.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Idle => "idle",
-            Self::Ok => "ok",
-            Self::Slow => "slow",
-            Self::Unhealthy => "unhealthy",
-            Self::Failing => "failing",
-            Self::Stopped | Self::Offline => "offline",
-        }
+    pub(crate) fn name(self) -> &'static str {
+        self.into()
     }
 }
 

@@ -12,6 +12,7 @@ use pico_core::head::{Fields, elements};
 use pico_core::internal::capture::Body;
 use serde_json::{Value, json};
 use std::borrow::Cow;
+use strum::IntoStaticStr;
 
 /// A captured body without its content encoding.
 pub(super) struct DecodedBody<'a> {
@@ -23,7 +24,8 @@ pub(super) struct DecodedBody<'a> {
     format: Format<'a>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 enum Format<'a> {
     Json,
     Form,
@@ -208,16 +210,8 @@ impl<'a> Format<'a> {
         }
     }
 
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Form => "form",
-            Self::Text => "text",
-            Self::Binary => "binary",
-            Self::Multipart { .. } => "multipart",
-            Self::Grpc { .. } => "grpc",
-            Self::WebSocket => "websocket",
-        }
+    fn name(self) -> &'static str {
+        self.into()
     }
 }
 

@@ -10,9 +10,11 @@ use crate::driver::process;
 use crate::parse::file_name::expand_home;
 use clap::{Arg, ArgMatches};
 use std::path::Path;
+use strum::{IntoStaticStr, VariantArray};
 
 /// A command that has its own set of configuration keys.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum Kind {
     /// `pico server`.
     Server,
@@ -27,23 +29,11 @@ pub enum Kind {
 
 impl Kind {
     /// Every command that has configuration keys.
-    pub const ALL: &[Self] = &[
-        Self::Server,
-        Self::Agent,
-        Self::Forward,
-        #[cfg(unix)]
-        Self::Cluster,
-    ];
+    pub const ALL: &[Self] = Self::VARIANTS;
 
     /// Returns the name of the subcommand.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Server => "server",
-            Self::Agent => "agent",
-            Self::Forward => "forward",
-            #[cfg(unix)]
-            Self::Cluster => "cluster",
-        }
+        self.into()
     }
 
     /// Guesses from the keys in a configuration file which command it is for.

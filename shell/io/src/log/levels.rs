@@ -1,6 +1,7 @@
 //! Logging configuration: levels and format.
 
 use crate::parse::suggest::{nearest, parse_keyword};
+use strum::IntoStaticStr;
 
 /// Logging configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -19,7 +20,8 @@ pub struct Levels {
 }
 
 /// A log level, ordered from least to most verbose.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Level {
     /// Disables logging.
     Off,
@@ -129,14 +131,8 @@ impl Level {
     pub const ALL: [Self; 5] = [Self::Off, Self::Error, Self::Warn, Self::Info, Self::Debug];
 
     /// Returns the level's name in the configuration.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Off => "off",
-            Self::Error => "error",
-            Self::Warn => "warn",
-            Self::Info => "info",
-            Self::Debug => "debug",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 
     fn parse(text: &str) -> Option<Self> {

@@ -69,7 +69,7 @@ impl Query for SummaryQuery {
         let unreported = to_usize(part.active).saturating_sub(part.endpoints.len());
         let unreported = if part.truncated { unreported.min(quiet) } else { 0 };
         let mut states = BTreeMap::new();
-        states.extend(State::ALL.map(|one| (one.name().into(), count(one))));
+        states.extend(State::ALL.iter().map(|&one| (one.name().into(), count(one))));
         states.insert(State::Offline.name().into(), offline);
         states.insert(State::Ok.name().into(), count(State::Ok) + unreported);
         states.insert(State::Idle.name().into(), quiet - unreported);

@@ -11,6 +11,7 @@ use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::{tcp, ws};
 use crate::routing::{EndpointId, Protocol, RouteKey, endpoint_by_authority};
 use http::Method;
+use strum::IntoStaticStr;
 
 /// A client's request for a connection to a TCP endpoint.
 #[derive(Debug)]
@@ -30,7 +31,8 @@ pub(in crate::node) struct TcpRequest {
 }
 
 /// How a client reaches a TCP endpoint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(in crate::node) enum ConnectMethod {
     /// Without HTTP: on a fixed port, or by TLS passthrough.
     Direct,
@@ -60,12 +62,8 @@ impl TcpRequest {
 
 impl ConnectMethod {
     /// Returns the name that the access log shows.
-    pub(in crate::node) const fn name(self) -> &'static str {
-        match self {
-            Self::Direct => "direct",
-            Self::Connect => "connect",
-            Self::WebSocket => "websocket",
-        }
+    pub(in crate::node) fn name(self) -> &'static str {
+        self.into()
     }
 }
 

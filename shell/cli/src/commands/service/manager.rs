@@ -14,6 +14,7 @@ use pico_io::config::Refusal;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
+use strum::IntoStaticStr;
 
 /// A service manager in one [`Scope`].
 pub(super) trait Manager {
@@ -91,7 +92,8 @@ pub(super) enum Scope {
 }
 
 /// What a service is doing.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum State {
     Running,
     /// The process has exited, and the manager is about to start it again.
@@ -115,12 +117,7 @@ impl Scope {
 
 impl State {
     pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Restarting => "restarting",
-            Self::Stopped => "stopped",
-            Self::Unknown => "unknown",
-        }
+        self.into()
     }
 }
 
