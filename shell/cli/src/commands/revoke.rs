@@ -7,6 +7,7 @@ use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use http::Method;
+use pico_core::Reason;
 use pico_core::internal::api::revocations::{
     Propagation, RemovalReceipt, Revocation, RevocationReceipt,
 };
@@ -329,8 +330,7 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     let endpoint = percent_encode(&Target::from_matches("endpoint", matches)?[0].name);
     let mut session = Session::open::<P>(matches)?;
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
-        let is_unknown = error.to_string().contains("not_found");
-        if is_unknown {
+        if admin::error_code(&error) == Some(Reason::NotFound.codes().code) {
             io::Error::other(format!(
                 "endpoint {endpoint} has no tunnels on any node; see pico status endpoints"
             ))

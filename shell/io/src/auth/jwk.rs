@@ -194,7 +194,7 @@ mod tests {
             (json!({"kty": "EC", "crv": "P-521", "x": "AQ", "y": "AQ"}), "crv must"),
             (json!({"kty": "OCT", "k": n}), "symmetric"),
         ] {
-            let why = KeySet::parse(jwk.to_string().as_bytes(), true).err().unwrap();
+            let why = KeySet::parse(jwk.to_string().as_bytes(), true).err().unwrap().to_string();
             assert!(why.contains(cause) && !why.contains("////"), "{why}");
         }
         let encryption = json!({"kty": "RSA", "n": n, "e": "AQAB", "use": "enc"});

@@ -11,10 +11,6 @@ use std::collections::{BTreeSet, HashSet};
 /// The claims of a JWT.
 pub type Claims = Map<String, Value>;
 
-/// The start of the error for a well-formed JWKS whose keys are all unusable.
-pub(super) const NO_SIGNING_KEY: &str =
-    "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519";
-
 /// A set of keys that may have signed a token.
 #[derive(Clone, Default)]
 pub struct KeySet {
@@ -32,6 +28,19 @@ pub(super) struct Key {
     pub(super) material: DecodingKey,
 }
 
+/// The reason why a text yields no set of keys.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KeySetError {
+    /// The JWKS is well-formed, but all of its keys were skipped, for these reasons.
+    #[error(
+        "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519{}",
+        .0.iter().flat_map(|reason| ["; ", reason.as_str()]).collect::<String>()
+    )]
+    NoSigningKey(Vec<String>),
+    #[error("{0}")]
+    Malformed(&'static str),
+}
+
 /// The reason why signature verification failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum VerifyError {
@@ -44,25 +53,25 @@ pub(crate) enum VerifyError {
 impl KeySet {
     /// Parses a JWKS or a single PEM public key. If the source is `public`, symmetric keys are
     /// ignored, because anyone can read them.
-    pub(crate) fn parse(text: &[u8], public: bool) -> Result<Self, String> {
+    pub(crate) fn parse(text: &[u8], public: bool) -> Result<Self, KeySetError> {
         // The text around a PEM block can have any encoding.
         let (text, _) = decode_lossy(text);
         let text = text.as_bytes().trim_ascii_start();
         if matches!(text.first(), Some(b'{' | b'[')) {
             Self::from_jwks(text, public)
         } else {
-            Self::from_pem(text)
+            Self::from_pem(text).map_err(KeySetError::Malformed)
         }
     }
 
     /// Parses a JSON Web Key Set (RFC 7517), skipping encryption keys and unsupported key types.
-    pub(super) fn from_jwks(text: &[u8], public: bool) -> Result<Self, String> {
-        let set: Value =
-            serde_json::from_slice(text).map_err(|_| "the JWKS is not valid JSON".to_owned())?;
+    pub(super) fn from_jwks(text: &[u8], public: bool) -> Result<Self, KeySetError> {
+        let set: Value = serde_json::from_slice(text)
+            .map_err(|_| KeySetError::Malformed("the JWKS is not valid JSON"))?;
         let listed = match set.get("keys").unwrap_or(&set).as_array() {
             Some(listed) => listed.as_slice(),
             None if set.get("kty").is_some() => std::slice::from_ref(&set),
-            None => return Err("not a JWKS: the `keys` array is missing".into()),
+            None => return Err(KeySetError::Malformed("not a JWKS: the `keys` array is missing")),
         };
         let mut found = Self::default();
         for (number, key) in (1..).zip(listed) {
@@ -77,22 +86,20 @@ impl KeySet {
         }
         // An empty set is valid: it means that the issuer has withdrawn all keys.
         if found.keys.is_empty() && !listed.is_empty() {
-            found.skip_reasons.insert(0, NO_SIGNING_KEY.into());
-            return Err(found.skip_reasons.join("; "));
+            return Err(KeySetError::NoSigningKey(found.skip_reasons));
         }
         Ok(found)
     }
 
-    fn from_pem(text: &[u8]) -> Result<Self, String> {
+    fn from_pem(text: &[u8]) -> Result<Self, &'static str> {
         let begins = |what: &[u8]| text.windows(what.len()).filter(|part| *part == what).count();
         if begins(b"PRIVATE KEY-----") > 0 {
             return Err(
-                "found a private key, which must not be stored on a node: use the public key"
-                    .into(),
+                "found a private key, which must not be stored on a node: use the public key",
             );
         }
         if begins(b"-----BEGIN ") > 1 {
-            return Err("found more than one PEM block: use a JWKS for multiple keys".into());
+            return Err("found more than one PEM block: use a JWKS for multiple keys");
         }
         let key = Key::from_pem(text).ok_or("expected a JWKS or one PEM public key")?;
         Ok(Self { keys: vec![key], skip_reasons: Vec::new() })

@@ -34,7 +34,8 @@ impl RuleKeys {
         if let Some(known) = self.inline.get(&text) {
             return Ok(Keys::Fixed(Arc::clone(known)));
         }
-        let keys = Arc::new(KeySet::from_jwks(text.as_bytes(), false)?);
+        let keys = KeySet::from_jwks(text.as_bytes(), false).map_err(|why| why.to_string())?;
+        let keys = Arc::new(keys);
         self.inline.insert(text, Arc::clone(&keys));
         Ok(Keys::Fixed(keys))
     }

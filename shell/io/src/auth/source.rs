@@ -1,7 +1,7 @@
 //! The location of an issuer's signing keys, and a cache of the keys last loaded from there.
 
 use super::is_blank;
-use super::keys::{KeySet, NO_SIGNING_KEY};
+use super::keys::{KeySet, KeySetError};
 use crate::log;
 use crate::sys::file_watch::FileWatch;
 use crate::sys::reload::read;
@@ -181,14 +181,15 @@ impl KeySource {
         if !(is_same && had_keys) {
             let public = matches!(self.location, Location::Url(_));
             // Removing the last usable key must not leave it in effect.
-            let is_withdrawn =
-                |why: &str| why.starts_with(NO_SIGNING_KEY) || !public && is_blank(&text);
+            let is_withdrawn = |why: &KeySetError| {
+                matches!(why, KeySetError::NoSigningKey(_)) || !public && is_blank(&text)
+            };
             let keys = match KeySet::parse(&text, public) {
                 Err(why) if had_keys && is_withdrawn(&why) => {
-                    log::signing_keys_ignored(&self.location.to_string(), &why);
+                    log::signing_keys_ignored(&self.location.to_string(), &why.to_string());
                     KeySet::default()
                 }
-                read => read?,
+                read => read.map_err(|why| why.to_string())?,
             };
             if !keys.skip_reasons.is_empty() {
                 log::signing_keys_ignored(

@@ -8,7 +8,7 @@ use std::path::Path;
 pub fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, String> {
     let describe = |why: &str| format!("{}: {why}", file.display());
     let bytes = read(file).map_err(|why| describe(&why))?;
-    let certificates = parse_certificates(&bytes).map_err(describe)?;
+    let certificates = parse_certificates(&bytes).map_err(|why| describe(&String::from(why)))?;
     if certificates.iter().any(|der| x509::public_key(der).is_none()) {
         return Err(describe("a certificate is malformed; copy the file again from its source"));
     }

@@ -32,6 +32,7 @@ use crate::sys::platform::Platform;
 use crate::sys::udp::PublicSocket;
 use crate::sys::{half_open, unix_socket};
 use crate::transport::stream::{Channel, Event, Origin, PendingHandshakes, Stop, TransportFactory};
+use crate::transport::tls::Missing;
 use listeners::{Listeners, Occupancy};
 use messages::{Aborted, Messages};
 use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortChange, Transport};
@@ -441,7 +442,7 @@ impl<P: Platform, L> Sockets<P, L> {
         match (event, channel.tls_rejection()) {
             // `TlsError` has no variant for this cause, so the log event would blame the peer.
             (Some(LogEvent::TlsFailed { port, peer, suppressed, .. }), Some(rejection))
-                if rejection.is_missing_certificate() =>
+                if rejection.missing == Some(Missing::OwnCertificate) =>
             {
                 log::tls::inbound_failed(port, peer, &rejection.reason, suppressed);
             }
@@ -451,7 +452,12 @@ impl<P: Platform, L> Sockets<P, L> {
         let why = &rejection.reason;
         let hint = rejection.remedy;
         match channel.origin() {
-            Origin::Dialled(peer) => log::tls::outbound_rejected(peer, why, hint),
+            Origin::Dialled(peer) => log::tls::outbound_rejected(
+                peer,
+                why,
+                hint,
+                rejection.missing == Some(Missing::AltName),
+            ),
             Origin::Accepted(port, peer) if is_reported => {
                 log::tls::inbound_rejected(port, peer, why, hint);
             }

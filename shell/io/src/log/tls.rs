@@ -22,8 +22,8 @@ pub(crate) fn inbound_rejected(port: Port, peer: SocketAddr, why: &str, hint: &s
 }
 
 /// Logs why the handshake of a dialed connection failed, once a minute for each peer and reason.
-pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str) {
-    *lock(&LAST_REJECTION) = Some(format!("{why}: {hint}"));
+pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &str, lacks_alt_name: bool) {
+    *lock(&LAST_REJECTION) = Some(LastRejection { text: format!("{why}: {hint}"), lacks_alt_name });
     let now = Clock::milliseconds_since_1970();
     let mut recent = lock(&RECENT);
     recent.retain(|logged| logged.at.abs_diff(now) < REPEAT_AFTER_MS);
@@ -42,13 +42,13 @@ pub(crate) fn clear_last_rejection() {
 /// Returns the reason and the remedy for the latest failure of TLS, if that was the rejection of a
 /// dialed connection. It serves commands that have no log.
 pub fn last_outbound_rejection() -> Option<String> {
-    lock(&LAST_REJECTION).clone()
+    lock(&LAST_REJECTION).clone().map(|last| last.text)
 }
 
 /// Like [`last_outbound_rejection`], if the certificate named its host only in the common name. No
 /// setting accepts such a certificate.
 pub(super) fn missing_alt_name() -> Option<String> {
-    last_outbound_rejection().filter(|why| why.contains("subjectAltName"))
+    lock(&LAST_REJECTION).clone().filter(|last| last.lacks_alt_name).map(|last| last.text)
 }
 
 /// Logs that a peer's certificate is not valid for the expected host name. Consecutive identical
@@ -81,6 +81,12 @@ pub(crate) fn certificate_expiring(port: &str, file: &Path, days: Option<u64>) {
     }
 }
 
+#[derive(Clone)]
+struct LastRejection {
+    text: String,
+    lacks_alt_name: bool,
+}
+
 struct LoggedRejection {
     /// The time in Unix milliseconds.
     at: u64,
@@ -88,7 +94,7 @@ struct LoggedRejection {
     reason: String,
 }
 
-static LAST_REJECTION: Mutex<Option<String>> = Mutex::new(None);
+static LAST_REJECTION: Mutex<Option<LastRejection>> = Mutex::new(None);
 static RECENT: Mutex<VecDeque<LoggedRejection>> = Mutex::new(VecDeque::new());
 
 const REPEAT_AFTER_MS: u64 = 60_000;

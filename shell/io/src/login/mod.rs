@@ -97,9 +97,8 @@ impl Provider {
             match request.send(requests, &metadata.token_url, method) {
                 Ok(_) | Err(Error::CodeRejected(_)) => return Ok(None),
                 // This is the response to a method that the provider does not implement.
-                Err(Error::Refused(why))
-                    if rejection.is_some() && why.starts_with("invalid_request") => {}
-                Err(Error::Refused(why)) => doubt = doubt.or(Some(why)),
+                Err(Error::Refused { is_invalid_request: true, .. }) if rejection.is_some() => {}
+                Err(Error::Refused { cause, .. }) => doubt = doubt.or(Some(cause)),
                 Err(error @ Error::ClientRejected(_)) => rejection = rejection.or(Some(error)),
                 Err(_) if doubt.is_some() => break,
                 Err(error) => return Err(error),
@@ -182,7 +181,9 @@ impl Provider {
                     *lock(&self.client_auth) = Some(method);
                     return Ok(tokens);
                 }
-                Err(error @ (Error::ClientRejected(_) | Error::Refused(_))) => errors.push(error),
+                Err(error @ (Error::ClientRejected(_) | Error::Refused { .. })) => {
+                    errors.push(error)
+                }
                 Err(error @ Error::CodeRejected(_)) => {
                     // An earlier attempt may have used up the code, so the next login starts here.
                     *lock(&self.next_client_auth) = (!errors.is_empty()).then_some(method);

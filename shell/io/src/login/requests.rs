@@ -22,8 +22,13 @@ pub enum Error {
     #[error("the provider rejected this node as a client ({0})")]
     ClientRejected(String),
     /// The provider refused a token request with an error that can concern the client or the code.
-    #[error("the provider refused the token request ({0})")]
-    Refused(String),
+    #[error("the provider refused the token request ({cause})")]
+    Refused {
+        /// The error's code and description.
+        cause: String,
+        /// Whether the code is `invalid_request`.
+        is_invalid_request: bool,
+    },
     /// A response or the configuration is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -38,7 +43,7 @@ impl Error {
                  login.tls.root-cas if the provider has a private CA"
             }
             Self::CodeRejected(_) => "log in again",
-            Self::ClientRejected(_) | Self::Refused(_) => {
+            Self::ClientRejected(_) | Self::Refused { .. } => {
                 "compare login.client-id, login.client-secret-file and the callback URL with the \
                  application at the provider, and check that the secret has not expired"
             }

@@ -147,7 +147,7 @@ fn report_failure(error: &Error) -> Failure {
             return Failure::Rejected;
         }
         Error::Unavailable(_) => Failure::Unavailable,
-        Error::ClientRejected(_) | Error::Refused(_) | Error::Invalid(_) => Failure::Invalid,
+        Error::ClientRejected(_) | Error::Refused { .. } | Error::Invalid(_) => Failure::Invalid,
     };
     log::login::failed(&error.to_string(), error.remedy());
     failure

@@ -92,7 +92,9 @@ impl TokenRequest<'_> {
                 Error::Unavailable(format!("{url}: status {status}: {cause}"))
             }
             _ if blames_client => Error::ClientRejected(cause),
-            (400, _) | (_, Some(_)) => Error::Refused(cause),
+            (400, _) | (_, Some(_)) => {
+                Error::Refused { cause, is_invalid_request: name == "invalid_request" }
+            }
             _ => unexpected_status(url, status),
         })
     }

@@ -1,7 +1,7 @@
 //! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
 
 use super::files::file_error;
-use super::pem::Pem;
+use super::pem::{Pem, Source};
 use super::verifier::{self, Verifier};
 use super::{SuppliedTls, pair, provider};
 use crate::log;
@@ -176,9 +176,8 @@ impl ClientTls {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {
             let file = file.as_ref()?;
-            let bytes = read(file);
-            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::parse(bytes));
-            pem.map_err(|why| wrong.push(file_error(key, file, why))).ok()
+            let pem = read(file).and_then(|bytes| Pem::parse(&bytes).map_err(String::from));
+            pem.map_err(|why| wrong.push(file_error(key, file, &why))).ok()
         };
         let roots = take(ROOT_CAS, &self.root_cas);
         let cert = take("cert", &self.cert);
@@ -225,7 +224,7 @@ impl ClientTls {
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
             (Some(cert), Some(file)) => Some(
-                build_client_identity(&cert, key, &provider)
+                build_client_identity(&cert, key, &provider, Source::File)
                     .map_err(|why| file_error("cert", file, &why))?,
             ),
             _ if key.is_some() => {
@@ -257,7 +256,7 @@ impl ClientTls {
         }
         if let Some((pem, file)) = more.zip(self.root_cas.as_ref()) {
             if pem.certificates.is_empty() {
-                return Err(file_error(ROOT_CAS, file, pair::NO_CA));
+                return Err(file_error(ROOT_CAS, file, &pair::NO_CA.describe(Source::File)));
             }
             for certificate in pem.certificates {
                 pair::add_root(&mut roots, &certificate)
@@ -273,11 +272,13 @@ pub(super) fn build_client_identity(
     cert: &Pem,
     key: Option<&Pem>,
     provider: &CryptoProvider,
+    source: Source,
 ) -> Result<CertifiedKey, String> {
     let keys = cert.keys.iter().chain(key.into_iter().flat_map(|pem| &pem.keys));
-    let keys =
-        keys.map(|key| pair::load_signing_key(key, provider)).collect::<Result<Vec<_>, _>>()?;
-    pair::build_certified_key(&cert.certificates, &keys)
+    let keys = keys
+        .map(|key| pair::load_signing_key(key, provider, source))
+        .collect::<Result<Vec<_>, _>>()?;
+    pair::build_certified_key(&cert.certificates, &keys, source)
 }
 
 /// Returns the files and directories from which the system's CAs are loaded, as far as they are

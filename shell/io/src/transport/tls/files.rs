@@ -3,7 +3,7 @@
 use super::client_verifier::ClientVerifier;
 use super::crl::Crls;
 use super::pair::{self, CertifiedPair};
-use super::pem::Pem;
+use super::pem::{Pem, Source};
 use super::sni_resolver::SniResolver;
 use super::{ManagedCertificates, provider};
 use crate::sys::file_watch::read_complete;
@@ -121,10 +121,10 @@ impl Files {
         for (key, file) in self.all() {
             let bytes = if key == CRL { read_complete(file) } else { read(file) };
             let parse = if key == CRL { Pem::parse_crls } else { Pem::parse };
-            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| parse(bytes));
+            let pem = bytes.and_then(|bytes| parse(&bytes).map_err(String::from));
             match pem {
                 Ok(pem) => pems.push((key, file, pem)),
-                Err(why) => wrong.push(file_error(key, file, why)),
+                Err(why) => wrong.push(file_error(key, file, &why)),
             }
         }
         if !wrong.is_empty() {
@@ -155,7 +155,9 @@ impl Files {
                 take(Err(pair::NOT_A_KEY.into()));
             }
             for key in &pem.keys {
-                take(pair::load_signing_key(key, &provider).map(|key| keys.push(key)));
+                take(
+                    pair::load_signing_key(key, &provider, Source::File).map(|key| keys.push(key)),
+                );
             }
             match name {
                 CERT => chains.push((file, pem.certificates)),

@@ -1,7 +1,7 @@
 //! The certificates that a node obtains by itself, as opposed to those in files.
 
 use super::pair::{self, CertificateSummary, CertifiedPair};
-use super::pem::Pem;
+use super::pem::{Pem, Source};
 use super::{Expiry, provider};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::CertifiedKey;
@@ -28,7 +28,8 @@ impl ManagedCertificate {
     /// Pairs a chain in PEM with a key in PKCS #8.
     pub(crate) fn new(chain: &str, key: &[u8]) -> Result<Self, String> {
         let chain = Pem::parse(chain.as_bytes())?.certificates;
-        let key = pair::load_signing_key(&PrivateKeyDer::Pkcs8(key.to_vec().into()), &provider())?;
+        let key = PrivateKeyDer::Pkcs8(key.to_vec().into());
+        let key = pair::load_signing_key(&key, &provider(), Source::File)?;
         let CertifiedPair { certified, summary } = CertifiedPair::new(&chain, &[key])?;
         Ok(Self { certified, summary })
     }

@@ -24,8 +24,8 @@ pub use expiry::{Expiry, RenewalUrgency, validity};
 pub use files::{ClientAuth, Files};
 pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
 pub(crate) use pair::CertificateSummary;
-pub use pem::parse_certificates;
-pub(crate) use rejection::Rejection;
+pub use pem::{PemError, parse_certificates};
+pub(crate) use rejection::{Missing, Rejection};
 pub use supplied::SuppliedTls;
 
 use crate::log;

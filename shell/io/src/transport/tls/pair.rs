@@ -2,6 +2,7 @@
 
 use super::Expiry;
 use super::expiry::validity;
+use super::pem::{PemError, Source};
 use super::rejection::Rejection;
 use super::x509;
 use rustls::RootCertStore;
@@ -35,12 +36,12 @@ impl CertifiedPair {
         chain: &[CertificateDer<'static>],
         keys: &[Arc<dyn SigningKey>],
     ) -> Result<Self, String> {
-        let leaf = chain.first().ok_or(NO_CERTIFICATE)?;
+        let leaf = chain.first().ok_or_else(|| no_certificate(Source::File))?;
         let first = EndEntityCert::try_from(leaf).map_err(|error| describe_error(&error))?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
         let expiry = Expiry::from_chain(chain).ok_or(BAD_DATES)?;
         let validity = validity(leaf).unwrap_or((0, expiry.expires_at));
-        let certified = build_certified_key(chain, keys)?;
+        let certified = build_certified_key(chain, keys, Source::File)?;
         Ok(Self {
             certified: Arc::new(certified),
             summary: CertificateSummary { names, validity, expiry },
@@ -73,16 +74,23 @@ pub(super) enum NameMatch {
 pub(super) fn build_certified_key(
     chain: &[CertificateDer<'static>],
     keys: &[Arc<dyn SigningKey>],
+    source: Source,
 ) -> Result<CertifiedKey, String> {
-    let public = x509::public_key(chain.first().ok_or(NO_CERTIFICATE)?);
+    let public = x509::public_key(chain.first().ok_or_else(|| no_certificate(source))?);
     let public = public.ok_or_else(|| describe_error(&webpki::Error::BadDer))?;
     if let Some(key) = keys.iter().find(|key| key.public_key().is_some_and(|own| *own == *public)) {
         return Ok(CertifiedKey::new(chain.to_vec(), Arc::clone(key)));
     }
+    let prefix = source.key_prefix();
     Err(match x509::describe_unsupported_public_key(&public) {
         Some(key) => Rejection::unsupported_key("the certificate", &key).to_string(),
-        None if keys.is_empty() => NO_KEY.into(),
-        None => NO_MATCHING_KEY.into(),
+        None if keys.is_empty() => {
+            format!("the private key is missing: set {prefix}key, or add the key to this {source}")
+        }
+        None => format!(
+            "no private key matches the first certificate in the {source}: check {prefix}key and \
+             the order of the chain"
+        ),
     })
 }
 
@@ -90,12 +98,14 @@ pub(super) fn build_certified_key(
 pub(super) fn load_signing_key(
     key: &PrivateKeyDer<'static>,
     provider: &CryptoProvider,
+    source: Source,
 ) -> Result<Arc<dyn SigningKey>, String> {
     provider.key_provider.load_private_key(key.clone_key()).map_err(|_| {
+        let owner = format!("the {source}");
         match (x509::describe_unsupported_private_key(key.secret_der()), key) {
-            (Some(key), _) => Rejection::unsupported_key("the file", &key).to_string(),
+            (Some(key), _) => Rejection::unsupported_key(&owner, &key).to_string(),
             (None, PrivateKeyDer::Sec1(_)) => {
-                Rejection::unsupported_key("the file", "a malformed EC key or one on another curve")
+                Rejection::unsupported_key(&owner, "a malformed EC key or one on another curve")
                     .to_string()
             }
             (None, _) => "the private key is malformed: check it with openssl pkey -check".into(),
@@ -114,19 +124,20 @@ fn describe_error(error: &webpki::Error) -> String {
     Rejection::from_webpki_error(error).to_string()
 }
 
-/// The error message for a `cert` file without a certificate.
-const NO_CERTIFICATE: &str = "the file contains no certificate: set tls.cert to the \
-    PEM file with BEGIN CERTIFICATE, and check that tls.cert and tls.key are not swapped";
+fn no_certificate(source: Source) -> String {
+    let prefix = source.key_prefix();
+    format!(
+        "the {source} contains no certificate: set {prefix}cert to the PEM {source} with BEGIN \
+         CERTIFICATE, and check that {prefix}cert and {prefix}key are not swapped"
+    )
+}
+
 /// The error message for a `key` file without a private key.
 pub(super) const NOT_A_KEY: &str = "the file contains no private key: set tls.key to the PEM file \
     with BEGIN PRIVATE KEY, and check that tls.cert and tls.key are not swapped";
 /// The error message for a file of trusted CAs without a certificate.
-pub(super) const NO_CA: &str =
-    "the file contains no certificate: use the CA's certificate (such as ca.pem), not its key";
-/// The error message for a certificate without any private key.
-const NO_KEY: &str = "the private key is missing: set tls.key, or add the key to this file";
-/// The error message for a certificate that matches none of the given private keys.
-const NO_MATCHING_KEY: &str = "no private key matches the first certificate in the \
-    file: check tls.key and the order of the chain";
+pub(super) const NO_CA: PemError = PemError::Input(
+    "contains no certificate: use the CA's certificate (such as ca.pem), not its key",
+);
 const BAD_DATES: &str = "the certificate's validity period is malformed, begins before 1970, or \
     ends before it begins: issue a new certificate";

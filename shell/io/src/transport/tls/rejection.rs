@@ -17,11 +17,26 @@ use std::sync::Arc;
 pub(crate) struct Rejection {
     pub(crate) reason: String,
     pub(crate) remedy: &'static str,
+    pub(crate) missing: Option<Missing>,
+}
+
+/// The causes of a rejection that have their own log lines or hints.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Missing {
+    /// This node had no certificate to present.
+    OwnCertificate,
+    /// The peer's certificate has no `subjectAltName`, so no setting can accept it.
+    AltName,
 }
 
 impl Rejection {
     fn new(reason: impl Into<String>, remedy: &'static str) -> Self {
-        Self { reason: reason.into(), remedy }
+        Self { reason: reason.into(), remedy, missing: None }
+    }
+
+    const fn with_missing(mut self, missing: Missing) -> Self {
+        self.missing = Some(missing);
+        self
     }
 
     /// Explains the failure of a session in which Pico is the client or the server. Returns `None`
@@ -49,15 +64,11 @@ impl Rejection {
             // rustls has no other way to report that the resolver returned no certificate.
             Error::General(why) if why == "no server certificate chain resolved" => {
                 Self::new(NOT_ISSUED, "see pico status certificates for the progress and any error")
+                    .with_missing(Missing::OwnCertificate)
             }
             Error::AlertReceived(alert) => Self::from_alert(*alert)?,
             _ => return None,
         })
-    }
-
-    /// Returns whether this node had no certificate to present.
-    pub(crate) fn is_missing_certificate(&self) -> bool {
-        self.reason == NOT_ISSUED
     }
 
     /// Explains that `owner` has the unsupported `key`.
@@ -90,6 +101,7 @@ impl Rejection {
                     "the certificate has no subjectAltName, and its common name (CN) is ignored",
                     "reissue the certificate with the host name in subjectAltName",
                 )
+                .with_missing(Missing::AltName)
             }
             // A mismatch has its own log event, which lists the certificate's names.
             CertificateError::NotValidForNameContext { .. } | CertificateError::NotValidForName => {
@@ -132,10 +144,13 @@ impl Rejection {
     pub(super) fn from_webpki_error(error: &webpki::Error) -> Self {
         use webpki::Error as E;
         let (reason, remedy) = match error {
-            E::UnsupportedCertVersion => (
-                "the certificate is X.509 version 1 or 2, and only version 3 is supported",
-                "reissue it with an extension such as subjectAltName (openssl x509 -extfile)",
-            ),
+            E::UnsupportedCertVersion => {
+                return Self::new(
+                    "the certificate is X.509 version 1 or 2, and only version 3 is supported",
+                    "reissue it with an extension such as subjectAltName (openssl x509 -extfile)",
+                )
+                .with_missing(Missing::AltName);
+            }
             E::UnsupportedCriticalExtension => (
                 "the certificate has an unsupported critical extension",
                 "find it with openssl x509 -text, and reissue the certificate without the \

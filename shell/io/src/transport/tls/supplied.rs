@@ -1,7 +1,7 @@
 //! TLS settings for the server that come from memory: from an invite or an embedding program.
 
 use super::client::{ClientTls, build_client_identity};
-use super::pem::Pem;
+use super::pem::{Pem, Source};
 use super::{pair, provider};
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
@@ -28,9 +28,9 @@ impl SuppliedTls {
 
     /// Trusts the certificates in `pem`.
     pub fn add_pem_cas(&mut self, pem: &[u8]) -> Result<(), String> {
-        let cas = Pem::parse(pem).map_err(reword_file_error)?.certificates;
+        let cas = Pem::parse(pem).map_err(|why| why.describe(Source::Argument))?.certificates;
         if cas.is_empty() {
-            return Err(reword_file_error(pair::NO_CA));
+            return Err(pair::NO_CA.describe(Source::Argument));
         }
         cas.iter().try_for_each(|ca| pair::add_root(&mut RootCertStore::empty(), ca))?;
         self.cas.extend(cas);
@@ -40,11 +40,12 @@ impl SuppliedTls {
     /// Sets the client certificate and its private key, both in PEM format.
     pub fn set_identity(&mut self, cert: &[u8], key: &[u8]) -> Result<(), String> {
         let read = |name, pem| {
-            Pem::parse(pem).map_err(|why| format!("{name}: {}", reword_file_error(why)))
+            Pem::parse(pem).map_err(|why| format!("{name}: {}", why.describe(Source::Argument)))
         };
-        let identity =
-            build_client_identity(&read("cert", cert)?, Some(&read("key", key)?), &provider());
-        self.identity = Some(Arc::new(identity.map_err(|why| reword_file_error(&why))?));
+        let cert = read("cert", cert)?;
+        let key = read("key", key)?;
+        let identity = build_client_identity(&cert, Some(&key), &provider(), Source::Argument)?;
+        self.identity = Some(Arc::new(identity));
         Ok(())
     }
 
@@ -92,9 +93,4 @@ impl fmt::Debug for SuppliedTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SuppliedTls").finish_non_exhaustive()
     }
-}
-
-/// Adapts an error about a file to the arguments of a function.
-fn reword_file_error(why: &str) -> String {
-    why.replace(" file", " data").replace("tls.", "")
 }
