@@ -3,12 +3,13 @@
 //! The state machines recheck all other access, but never see a certificate's chain.
 
 use super::connection::Connection;
+use super::connection_table::ConnectionTable;
 use crate::sys::platform::Platform;
 use crate::transport::stream::{Origin, TransportFactory};
 use crate::transport::tls::ClientVerifier;
 use pico_core::Instant;
 use pico_core::host::Port;
-use pico_core::id::{ConnId, ConnMap};
+use pico_core::id::ConnId;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,12 +37,12 @@ impl ClientCertificateMonitor {
         &mut self,
         now: Instant,
         transports: &TransportFactory,
-        connections: &ConnMap<Connection<P>>,
+        connections: &ConnectionTable<P>,
     ) -> Vec<ConnId> {
         let current: Vec<_> = transports.client_verifiers().collect();
         if current.iter().zip(&self.verifiers).any(|(new, old)| !Arc::ptr_eq(&new.1, &old.1)) {
             self.verifiers = current;
-            self.unchecked = connections.ids().collect();
+            self.unchecked = connections.open_ids().collect();
             self.handshaking.clear();
         } else if self.unchecked.is_empty() {
             self.unchecked = std::mem::take(&mut self.handshaking);

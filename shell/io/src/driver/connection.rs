@@ -10,15 +10,15 @@ use crate::sys::platform::{Platform, Stream};
 use crate::sys::receive_limit::ReceiveLimit;
 use crate::sys::retransmit_limit::RetransmitLimit;
 use crate::sys::send_tuning::SendTuning;
-use crate::sys::{last_write, listen, notsent_lowat};
+use crate::sys::{half_open, last_write, listen, notsent_lowat, unix_socket};
 use crate::transport::stream::{self, Channel, Event, Origin, Stop};
 use bytes::{Buf as _, BytesMut};
-use pico_core::host::Fault;
+use pico_core::host::{Fault, SocketOptions};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Outbox};
 use std::future::Future;
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -75,6 +75,24 @@ struct PipeIo<'a> {
     end: &'a DriverEnd,
     waker: &'a Waker,
     begins_request: bool,
+}
+
+impl<P: Platform> Socket<P> {
+    /// Starts connecting to `to`, or to the Unix socket in `options`.
+    pub(super) fn dial(to: SocketAddr, options: SocketOptions<'_>) -> Self {
+        if let Some(path) = options.unix_path {
+            Self::Dialing(Box::pin(unix_socket::connect::<P>(path.into())))
+        } else if options.udp {
+            match ServiceSocket::connect(to) {
+                Ok(socket) => Self::UdpService(Box::new(socket)),
+                Err(error) => Self::Dialing(Box::pin(async { Err(error) })),
+            }
+        } else if options.half_open {
+            Self::Dialing(Box::pin(half_open::connect::<P>(to)))
+        } else {
+            Self::Dialing(Box::pin(P::connect(to)))
+        }
+    }
 }
 
 impl<P: Platform> Connection<P> {

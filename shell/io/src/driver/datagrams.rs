@@ -2,9 +2,11 @@
 
 use super::connection::classify_error;
 use super::ready::{ReadyQueue, Token};
+use super::sockets::RETRY_DELAY;
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::transport::stream::Stop;
 use bytes::BytesMut;
+use pico_core::Instant;
 use pico_core::host::{DATAGRAM_MAX, Fault};
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
@@ -23,6 +25,8 @@ pub(crate) struct Datagrams<P: Platform> {
     turn: u64,
     /// The number of datagrams received in the event loop turn numbered `turn`.
     received_in_turn: usize,
+    /// Set after a receive error. Receiving resumes at this time.
+    retry_at: Option<Instant>,
 }
 
 impl<P: Platform> Datagrams<P> {
@@ -34,11 +38,36 @@ impl<P: Platform> Datagrams<P> {
         // can be detected.
         let buffer = vec![0; DATAGRAM_MAX + 1].into();
         let is_ipv6 = std_socket.local_addr()?.is_ipv6();
-        Ok(Self { socket, std_socket, is_ipv6, waker, buffer, turn: 0, received_in_turn: 0 })
+        Ok(Self {
+            socket,
+            std_socket,
+            is_ipv6,
+            waker,
+            buffer,
+            turn: 0,
+            received_in_turn: 0,
+            retry_at: None,
+        })
+    }
+
+    /// Starts an event loop turn. Returns whether receiving resumes after an error.
+    pub(crate) fn begin_turn(&mut self, now: Instant) -> bool {
+        self.retry_at.take_if(|at| *at <= now).is_some()
+    }
+
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
     }
 
     /// Returns the next datagram and its sender. Oversized datagrams are dropped.
-    pub(crate) fn receive(&mut self, turn: u64) -> Result<(SocketAddr, BytesMut), Stop> {
+    pub(crate) fn receive(
+        &mut self,
+        now: Instant,
+        turn: u64,
+    ) -> Result<(SocketAddr, BytesMut), Stop> {
+        if self.retry_at.is_some() {
+            return Err(Stop::Pending);
+        }
         if self.turn != turn {
             self.turn = turn;
             self.received_in_turn = 0;
@@ -60,7 +89,10 @@ impl<P: Platform> Datagrams<P> {
                 // Some platforms report ICMP errors for earlier sends on a later receive.
                 Err(error) if IGNORED_ERRORS.contains(&classify_error(&error)) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(Stop::Broken(classify_error(&error))),
+                Err(error) => {
+                    self.retry_at = Some(now + RETRY_DELAY);
+                    return Err(Stop::Broken(classify_error(&error)));
+                }
             }
         }
         Err(Stop::Later)

@@ -3,7 +3,10 @@
 //! A socket is not read after the peer's FIN or under backpressure, so no read reports a reset or a
 //! keep-alive timeout. Not every runtime can wait for an error alone, so the driver polls.
 
+use super::connection_table::ConnectionTable;
+use crate::sys::platform::Platform;
 use pico_core::Instant;
+use pico_core::host::Fault;
 use pico_core::id::ConnId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,18 +40,36 @@ impl DisconnectMonitor {
         self.deadline
     }
 
-    /// Calls `keep` for each connection, with the time since its last progress, and stops watching
-    /// the connections for which it returns `false`.
-    pub(super) fn poll(&mut self, now: Instant, mut keep: impl FnMut(ConnId, Duration) -> bool) {
-        self.watched.retain(|conn, since| keep(*conn, now - *since));
+    /// Returns the connections whose peers have gone, and stops watching those that are read again.
+    #[cold]
+    pub(super) fn poll<P: Platform>(
+        &mut self,
+        now: Instant,
+        connections: &mut ConnectionTable<P>,
+    ) -> Vec<(ConnId, Fault)> {
+        let mut lost = Vec::new();
+        self.watched.retain(|&conn, since| {
+            let Some(connection) = connections.get_mut(conn) else { return false };
+            if connection.channel.is_reading() {
+                return false;
+            }
+            let has_ended = connection.channel.has_peer_closed();
+            if let Some(how) = connection.check_disconnect()
+                && now - *since >= how.stall_timeout(has_ended)
+            {
+                lost.push((conn, connection.channel.pending_error().unwrap_or(Fault::Reset)));
+            }
+            true
+        });
         self.deadline = (!self.watched.is_empty()).then(|| now + POLL_INTERVAL);
+        lost
     }
 }
 
 impl Disconnect {
     /// Returns how long the connection may make no progress before it is reported as lost.
     /// `has_ended` is set if all data up to the FIN has been read.
-    pub(super) const fn stall_timeout(self, has_ended: bool) -> Duration {
+    const fn stall_timeout(self, has_ended: bool) -> Duration {
         match (self, has_ended) {
             (Self::Reset | Self::Failed, true) => Duration::ZERO,
             // TCP keep-alive takes this long to notice that a socket was closed.

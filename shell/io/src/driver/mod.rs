@@ -13,6 +13,7 @@ mod acceptor;
 mod client_certificates;
 pub mod connection;
 mod connection_balancer;
+mod connection_table;
 mod datagrams;
 mod delayed_resets;
 mod disconnects;

@@ -13,9 +13,9 @@ mod tests;
 use super::LogSink;
 use super::acceptor::Acceptor;
 use super::client_certificates::ClientCertificateMonitor;
-use super::connection::{Connection, Socket};
+use super::connection::Socket;
+use super::connection_table::ConnectionTable;
 use super::datagrams::Datagrams;
-use super::delayed_resets::DelayedResets;
 use super::disconnects::DisconnectMonitor;
 use super::in_process::DriverEnd;
 use super::mail::Mailboxes;
@@ -25,25 +25,22 @@ use super::read_buffer::ReadBuffer;
 use super::ready::{ReadyQueue, Token};
 use super::resolver::Resolver;
 use super::retransmissions::{RetransmitMonitor, UserTimeoutUpdater};
-use super::udp::{FlowChange, ServiceSocket, Udp, UdpPort};
-use crate::log;
+use super::udp::{FlowChange, Udp, UdpPort};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::udp::PublicSocket;
-use crate::sys::{half_open, unix_socket};
-use crate::transport::stream::{Channel, Event, Origin, PendingHandshakes, Stop, TransportFactory};
-use crate::transport::tls::Missing;
-use listeners::{Listeners, Occupancy};
+use crate::transport::stream::{Channel, Event, Origin, Stop, TransportFactory};
+use listeners::Listeners;
 use messages::{Aborted, Messages};
 use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortChange, Transport};
-use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
-use pico_core::internal::ResourceLimit;
+use pico_core::id::ConnId;
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::server::Protocol;
-use pico_core::log_event::{HandshakeError, LogEvent};
+use pico_core::log_event::HandshakeError;
 use pico_core::{Driver, Instant, Outbox, UnixTime};
 use public_ports::PublicPorts;
 use scheduler::{BURST_BYTES, Io, ScheduleState, Scheduler};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,21 +55,13 @@ pub(crate) struct Sockets<P: Platform, L> {
     public_ports: PublicPorts<P>,
     datagrams: Option<Datagrams<P>>,
     pub(super) udp: Udp<P>,
-    /// Set after a UDP receive error. Receiving resumes at this time.
-    receive_retry_at: Option<Instant>,
-    ids: ConnIds,
-    /// IDs of closed connections. They become reusable only in the next event loop turn, because
-    /// the state machine may still refer to them until then.
-    freed_ids: Vec<ConnId>,
-    connections: ConnMap<Connection<P>>,
+    connections: ConnectionTable<P>,
     disconnect_monitor: DisconnectMonitor,
     network_monitor: NetworkMonitor,
     certificate_monitor: ClientCertificateMonitor,
     retransmit_monitor: RetransmitMonitor,
     user_timeouts: UserTimeoutUpdater,
-    delayed_resets: DelayedResets<P::Stream>,
     transports: TransportFactory,
-    handshakes: PendingHandshakes,
     reached_limits: ReachedLimits,
     resolver: Resolver<P>,
     buffer: ReadBuffer,
@@ -101,6 +90,7 @@ impl<P: Platform, L> Sockets<P, L> {
         scheduler.wake(Token::Datagram);
         Self {
             udp: Udp::new(&ready),
+            connections: ConnectionTable::new(&ready),
             ready,
             scheduler,
             done: false,
@@ -108,18 +98,12 @@ impl<P: Platform, L> Sockets<P, L> {
             listeners,
             public_ports: PublicPorts::new(),
             datagrams,
-            receive_retry_at: None,
-            ids: ConnIds::new(Side::Accepted),
-            freed_ids: Vec::new(),
-            connections: ConnMap::new(),
             disconnect_monitor: DisconnectMonitor::default(),
             network_monitor: NetworkMonitor::default(),
             certificate_monitor: ClientCertificateMonitor::new(&transports),
             retransmit_monitor: RetransmitMonitor::default(),
             user_timeouts: UserTimeoutUpdater::default(),
-            delayed_resets: DelayedResets::new(),
             transports,
-            handshakes: PendingHandshakes::default(),
             reached_limits: ReachedLimits::default(),
             resolver: Resolver::new(),
             buffer: ReadBuffer::default(),
@@ -142,19 +126,20 @@ impl<P: Platform, L> Sockets<P, L> {
                 self.scheduler.push_input(Input::Wall(unix_time));
             }
         }
-        for conn in self.freed_ids.drain(..) {
-            self.ids.release(conn);
-        }
-        while let Some(conn) = self.handshakes.pop_expired(now) {
+        self.connections.begin_turn(now);
+        while let Some(conn) = self.connections.expired_handshake(now) {
             self.notify_handshake_failure(host, conn);
-            self.report_handshake_failure(conn, Some(HandshakeError::Late));
+            let why = Some(HandshakeError::Late);
+            self.connections.log_handshake_failure(now, conn, why, &*self.log_sink);
             self.remove_connection(conn);
         }
-        self.delayed_resets.tick(now);
         self.udp.wake_due_error_checks();
         self.public_ports.begin_turn(now, &mut self.scheduler);
         if self.disconnect_monitor.deadline().is_some_and(|due| due <= now) {
-            self.report_disconnects();
+            for (conn, fault) in self.disconnect_monitor.poll(now, &mut self.connections) {
+                self.scheduler.push_input(Input::Lost { conn, fault });
+                self.remove_connection(conn);
+            }
         }
         if self.certificate_monitor.deadline().is_some_and(|due| due <= now) {
             let refused = self.certificate_monitor.poll(now, &self.transports, &self.connections);
@@ -162,16 +147,13 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         if self.network_monitor.deadline().is_some_and(|due| due <= now)
             && self.network_monitor.poll_changed(now)
-            && let Some(message) = host.notice(Notice::NetworkChanged)
         {
-            self.scheduler.push_input(Input::Letter(message));
+            self.notify(host, Notice::NetworkChanged);
         }
-        if let Some(since) = self.listeners.begin_turn(now, &mut self.scheduler)
-            && let Some(message) = host.notice(Notice::Overloaded { since })
-        {
-            self.scheduler.push_input(Input::Letter(message));
+        if let Some(since) = self.listeners.begin_turn(now, &mut self.scheduler) {
+            self.notify(host, Notice::Overloaded { since });
         }
-        if self.receive_retry_at.take_if(|until| *until <= now).is_some() {
+        if self.datagrams.as_mut().is_some_and(|datagrams| datagrams.begin_turn(now)) {
             self.scheduler.wake(Token::Datagram);
         }
     }
@@ -195,7 +177,9 @@ impl<P: Platform, L> Sockets<P, L> {
                 .is_some_and(|connection| connection.check_retransmissions(self.now))
         });
         let set = |conn, timeout| {
-            self.connections.get(conn).inspect(|connection| connection.set_user_timeout(timeout));
+            if let Some(connection) = self.connections.get(conn) {
+                connection.set_user_timeout(timeout);
+            }
         };
         self.user_timeouts.update(self.now, || host.retired_tunnels(), set);
     }
@@ -203,118 +187,43 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Returns the earliest time at which a failed accept or receive is retried, a handshake times
     /// out, or sockets are polled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let retries = self.listeners.deadline().into_iter().chain(self.receive_retry_at);
-        let polls =
-            self.disconnect_monitor.deadline().into_iter().chain(self.delayed_resets.deadline());
-        let polls =
-            polls.chain(self.network_monitor.deadline()).chain(self.user_timeouts.deadline());
-        retries
-            .chain(self.retransmit_monitor.deadline())
-            .chain(self.public_ports.deadline())
-            .chain(self.udp.deadline())
-            .chain(self.handshakes.deadline())
-            .chain(self.certificate_monitor.deadline())
-            .chain(polls)
-            .min()
-    }
-
-    /// Reports the connections that are not being read and whose peers have gone.
-    #[cold]
-    fn report_disconnects(&mut self) {
-        let mut lost = Vec::new();
-        self.disconnect_monitor.poll(self.now, |conn, waited| {
-            let unread = self
-                .connections
-                .get_mut(conn)
-                .filter(|connection| !connection.channel.is_reading());
-            let Some(connection) = unread else { return false };
-            let has_ended = connection.channel.has_peer_closed();
-            if connection
-                .check_disconnect()
-                .is_some_and(|how| waited >= how.stall_timeout(has_ended))
-            {
-                lost.push((conn, connection.channel.pending_error().unwrap_or(Fault::Reset)));
-            }
-            true
-        });
-        for (conn, fault) in lost {
-            self.scheduler.push_input(Input::Lost { conn, fault });
-            self.remove_connection(conn);
-        }
-    }
-
-    /// Accepts connections on the listener at `index` until one of them needs no handshake.
-    fn accept(&mut self, index: usize) -> Result<Input<L>, Stop> {
-        let port = self.listeners.port(index).ok_or(Stop::Pending)?;
-        loop {
-            let connections = self.connections.len();
-            let handshakes = self.handshakes.count(port);
-            let full = self.transports.is_full(handshakes, connections);
-            let occupancy = Occupancy { connections, handshakes, is_at_handshake_limit: full };
-            if full {
-                self.reached_limits.add(ResourceLimit::Handshakes, None);
-            }
-            let accepted = self.listeners.accept(self.now, index, occupancy, &mut self.scheduler);
-            let (stream, peer) = accepted.map_err(|stop| self.on_accept_stopped(stop))?;
-            let conn = self.ids.issue();
-            let channel = self.transports.accept_at(index, port, peer);
-            let known = channel.is_known();
-            self.handshakes.track(self.now, conn, &channel);
-            self.add_connection(conn, Socket::Open(stream), channel);
-            if known {
-                return Ok(Input::Accepted { conn, port, peer });
-            }
-        }
-    }
-
-    /// Accepts the connections of a public port. Their preface reports them when they are read.
-    fn accept_public(&mut self, number: u16) -> Stop {
-        loop {
-            match self.public_ports.accept(self.now, number, self.scheduler.turn()) {
-                Ok(accepted) => self.add_public_connection(accepted),
-                Err(stop) => return self.on_accept_stopped(stop),
-            }
-        }
-    }
-
-    /// Records a failure of `accept`, which the listener retries by itself.
-    fn on_accept_stopped(&mut self, stop: Stop) -> Stop {
-        let Stop::Broken(fault) = stop else { return stop };
-        self.reached_limits.add_fault(fault);
-        Stop::Pending
-    }
-
-    fn add_public_connection(&mut self, (stream, channel): (P::Stream, Channel)) {
-        let conn = self.ids.issue();
-        self.handshakes.track(self.now, conn, &channel);
-        self.add_connection(conn, Socket::Open(stream), channel);
+        let deadlines = [
+            self.listeners.deadline(),
+            self.public_ports.deadline(),
+            self.datagrams.as_ref().and_then(Datagrams::deadline),
+            self.udp.deadline(),
+            self.connections.deadline(),
+            self.disconnect_monitor.deadline(),
+            self.network_monitor.deadline(),
+            self.certificate_monitor.deadline(),
+            self.retransmit_monitor.deadline(),
+            self.user_timeouts.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Opens or closes a public port, and reports the result in the next turn.
     #[cold]
     pub(super) fn change_public_port(&mut self, host: &impl Host<Letter = L>, change: PortChange) {
-        let address = change.address;
-        let endpoint = change.endpoint.clone();
-        let result = if change.protocol == Protocol::Udp {
-            let flows = self.udp.ports.close(|bound| bound.port() == address.port());
-            self.drop_connections(flows);
-            endpoint.map_or(Ok(()), |endpoint| {
-                let socket = PublicSocket::bind(address)?;
-                let limits = change.flow_limits;
-                let tenant = Arc::clone(&change.tenant);
-                self.udp.ports.open(UdpPort { socket, endpoint, tenant, limits })
-            })
-        } else {
-            self.public_ports.close(address.port());
-            endpoint
-                .map_or(Ok(()), |endpoint| self.public_ports.open(address, endpoint, &self.ready))
-        };
-        let notice =
-            Notice::PortChanged(Box::new(change), result.map_err(|error| error.to_string()));
-        host.notice(notice)
-            .into_iter()
-            .for_each(|message| self.scheduler.push_input(Input::Letter(message)));
+        let result = self.rebind_public_port(&change).map_err(|error| error.to_string());
+        self.notify(host, Notice::PortChanged(Box::new(change), result));
         self.scheduler.wake(Token::Mailbox);
+    }
+
+    /// Closes a public port, and opens it again if the change gives it an endpoint.
+    fn rebind_public_port(&mut self, change: &PortChange) -> io::Result<()> {
+        let address = change.address;
+        if change.protocol != Protocol::Udp {
+            self.public_ports.close(address.port());
+            let Some(endpoint) = change.endpoint.clone() else { return Ok(()) };
+            return self.public_ports.open(address, endpoint, &self.ready);
+        }
+        let flows = self.udp.ports.close(|bound| bound.port() == address.port());
+        self.drop_connections(flows);
+        let Some(endpoint) = change.endpoint.clone() else { return Ok(()) };
+        let socket = PublicSocket::bind(address)?;
+        let tenant = Arc::clone(&change.tenant);
+        self.udp.ports.open(UdpPort { socket, endpoint, tenant, limits: change.flow_limits })
     }
 
     /// Stops listening on a port. The public ports close with the proxy port, and so do the UDP
@@ -333,19 +242,16 @@ impl<P: Platform, L> Sockets<P, L> {
                 let flows = self.udp.ports.close(|_| true);
                 self.drop_connections(flows);
             }
-            self.public_ports
-                .drain()
-                .into_iter()
-                .for_each(|accepted| self.add_public_connection(accepted));
+            self.public_ports.drain(self.now, &mut self.connections, &mut self.scheduler);
         }
         self.listeners.close_port(self.now, port, &mut self.scheduler);
     }
 
     pub(super) fn accept_in_process(&mut self, end: DriverEnd, peer: SocketAddr) {
-        let conn = self.ids.issue();
+        let conn = self.connections.ids.issue();
         let port = Port::Proxy;
         let channel = TransportFactory::plain().accept(port, peer);
-        self.add_connection(conn, Socket::Pipe(end), channel);
+        self.connections.add(conn, Socket::Pipe(end), channel, &mut self.scheduler);
         self.scheduler.push_input(Input::Accepted { conn, port, peer });
     }
 
@@ -353,7 +259,7 @@ impl<P: Platform, L> Sockets<P, L> {
     fn receive_flows(&mut self, host: &impl Host<Letter = L>, index: usize) -> Stop {
         let wake = |conn| self.scheduler.wake(Token::Read(conn));
         self.udp.ports.limit_queue_memory(host.datagram_memory_max());
-        let (changes, stop) = self.udp.receive(index, &mut self.ids, wake);
+        let (changes, stop) = self.udp.receive(index, &mut self.connections.ids, wake);
         for change in changes {
             let (conn, peer, info) = match change {
                 FlowChange::Opened { conn, peer, info } => (conn, peer, info),
@@ -363,11 +269,9 @@ impl<P: Platform, L> Sockets<P, L> {
                 }
             };
             let port = Port::Proxy;
-            let notice = Notice::Accepting { conn, info };
-            self.add_connection(conn, Socket::UdpFlow(conn), Channel::for_udp_flow(port, peer));
-            host.notice(notice)
-                .into_iter()
-                .for_each(|message| self.scheduler.push_input(Input::Letter(message)));
+            let channel = Channel::for_udp_flow(port, peer);
+            self.connections.add(conn, Socket::UdpFlow(conn), channel, &mut self.scheduler);
+            self.notify(host, Notice::Accepting { conn, info });
             self.scheduler.push_input(Input::Accepted { conn, port, peer });
         }
         stop
@@ -380,24 +284,13 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    fn add_connection(&mut self, conn: ConnId, socket: Socket<P>, channel: Channel) {
-        self.connections.insert(conn, Connection::new(conn, socket, channel, &self.ready));
-        self.scheduler.wake(Token::Read(conn));
-    }
-
     fn remove_connection(&mut self, conn: ConnId) {
-        let Some(mut connection) = self.connections.remove(conn) else { return };
-        connection.lift_retransmit_limit(self.now);
-        let channel = &connection.channel;
-        if let Origin::Accepted(..) = channel.origin() {
-            self.freed_ids.push(conn);
+        let Some(removed) = self.connections.remove(self.now, conn) else { return };
+        if let Origin::Accepted(..) = removed.origin {
             self.udp.close_flow(conn);
         }
-        if !channel.is_known() {
-            self.end_handshake(conn, channel.origin());
-        }
-        if let Some(stream) = connection.into_unfinished_raw() {
-            self.delayed_resets.add(self.now, stream);
+        if removed.was_in_handshake {
+            self.end_handshake(conn, removed.origin);
         }
         self.listeners.connection_closed(self.connections.len(), &mut self.scheduler);
     }
@@ -405,73 +298,27 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Handles the end of a handshake, successful or not.
     fn end_handshake(&mut self, conn: ConnId, origin: Origin) {
         if let Origin::Accepted(port, _) = origin {
-            self.handshakes.forget(conn);
-            self.listeners.handshake_ended(port, self.handshakes.count(port), &mut self.scheduler);
+            self.connections.end_handshake(conn);
+            let left = self.connections.handshake_count(port);
+            self.listeners.handshake_ended(port, left, &mut self.scheduler);
         }
     }
 
     /// Notifies the state machine if an accepted connection has failed its TLS handshake.
     #[cold]
     fn notify_handshake_failure(&mut self, host: &impl Host<Letter = L>, conn: ConnId) {
-        let notice = self
-            .connections
-            .get_mut(conn)
-            .and_then(|connection| connection.channel.handshake_failure_notice());
-        if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
+        if let Some(connection) = self.connections.get_mut(conn)
+            && let Some(notice) = connection.channel.handshake_failure_notice()
+        {
+            self.notify(host, notice);
+        }
+    }
+
+    /// Queues a notice for the state machine, if that has a message for it.
+    fn notify(&mut self, host: &impl Host<Letter = L>, notice: Notice) {
+        if let Some(message) = host.notice(notice) {
             self.scheduler.push_input(Input::Letter(message));
         }
-    }
-
-    /// Emits a rate-limited event if the connection has failed its handshake or authentication.
-    fn report_handshake_failure(&mut self, conn: ConnId, why: Option<HandshakeError>) {
-        let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
-        let timed_out = why == Some(HandshakeError::Late);
-        if let Some((rejection, suppressed)) =
-            self.handshakes.report_preface_rejection(self.now, channel, timed_out)
-        {
-            log::connection_rejected(
-                rejection.port,
-                channel.peer(),
-                (rejection.reason, rejection.hint),
-                suppressed,
-            );
-            return;
-        }
-        let event = self.handshakes.report_failure(self.now, channel, why);
-        let is_reported = event.is_some();
-        match (event, channel.tls_rejection()) {
-            // `TlsError` has no variant for this cause, so the log event would blame the peer.
-            (Some(LogEvent::TlsFailed { port, peer, suppressed, .. }), Some(rejection))
-                if rejection.missing == Some(Missing::OwnCertificate) =>
-            {
-                log::tls::inbound_failed(port, peer, &rejection.reason, suppressed);
-            }
-            (event, _) => event.into_iter().for_each(&*self.log_sink),
-        }
-        let Some(rejection) = channel.tls_rejection() else { return };
-        let why = &rejection.reason;
-        let hint = rejection.remedy;
-        match channel.origin() {
-            Origin::Dialled(peer) => log::tls::outbound_rejected(
-                peer,
-                why,
-                hint,
-                rejection.missing == Some(Missing::AltName),
-            ),
-            Origin::Accepted(port, peer) if is_reported => {
-                log::tls::inbound_rejected(port, peer, why, hint);
-            }
-            Origin::Accepted(..) => {}
-        }
-    }
-
-    fn receive_datagram(&mut self) -> Result<Input<L>, Stop> {
-        let datagrams = self.datagrams.as_mut().filter(|_| self.receive_retry_at.is_none());
-        let received = datagrams.ok_or(Stop::Pending)?.receive(self.scheduler.turn());
-        if let Err(Stop::Broken(_)) = received {
-            self.receive_retry_at = Some(self.now + RETRY_DELAY);
-        }
-        received.map(|(from, bytes)| Input::Datagram { from, bytes })
     }
 }
 
@@ -545,10 +392,31 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
 
     fn poll_source(&mut self, host: &H, token: Token) -> Result<Input<H::Letter>, Stop> {
         match token {
-            Token::Accept(index) => return self.accept(index),
-            Token::Datagram => return self.receive_datagram(),
+            Token::Accept(index) => {
+                return self.listeners.accept(
+                    self.now,
+                    index,
+                    &mut self.transports,
+                    &mut self.connections,
+                    &mut self.reached_limits,
+                    &mut self.scheduler,
+                );
+            }
+            Token::Datagram => {
+                let datagrams = self.datagrams.as_mut().ok_or(Stop::Pending)?;
+                let (from, bytes) = datagrams.receive(self.now, self.scheduler.turn())?;
+                return Ok(Input::Datagram { from, bytes });
+            }
             Token::Udp(index) => return Err(self.receive_flows(host, index)),
-            Token::PublicPort(number) => return Err(self.accept_public(number)),
+            Token::PublicPort(number) => {
+                return Err(self.public_ports.accept(
+                    self.now,
+                    number,
+                    &mut self.connections,
+                    &mut self.reached_limits,
+                    &mut self.scheduler,
+                ));
+            }
             Token::DnsLookup(ask) => {
                 let result = self.resolver.poll(ask).ok_or(Stop::Pending)?;
                 return Ok(Input::Resolved { ask, result });
@@ -576,7 +444,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
 
     fn fail(&mut self, conn: ConnId, fault: Fault) {
         self.reached_limits.add_fault(fault);
-        self.report_handshake_failure(conn, None);
+        self.connections.log_handshake_failure(self.now, conn, None, &*self.log_sink);
         if let Some(lost) = self.connections.get(conn).and_then(|one| one.channel.lost(conn, fault))
         {
             self.scheduler.push_input(lost);
@@ -602,21 +470,10 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
                         Socket::Pipe(self.messages.mailboxes.dial_in_process(index, to)),
                         Transport::Plain,
                     ),
-                    None if let Some(path) = options.unix_path => (
-                        Socket::Dialing(Box::pin(unix_socket::connect::<P>(path.into()))),
-                        transport,
-                    ),
-                    None if options.udp => match ServiceSocket::connect(to) {
-                        Ok(socket) => (Socket::UdpService(Box::new(socket)), transport),
-                        Err(error) => (Socket::Dialing(Box::pin(async { Err(error) })), transport),
-                    },
-                    None if options.half_open => {
-                        (Socket::Dialing(Box::pin(half_open::connect::<P>(to))), transport)
-                    }
-                    None => (Socket::Dialing(Box::pin(P::connect(to))), transport),
+                    None => (Socket::dial(to, options), transport),
                 };
                 let channel = self.transports.dial(to, transport);
-                self.add_connection(conn, socket, channel);
+                self.connections.add(conn, socket, channel, &mut self.scheduler);
             }
             Action::Resolve { ask, host, port } => {
                 match self.resolver.start(ask, host, port, &self.ready) {
@@ -651,6 +508,6 @@ impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
 
 /// The delay before retrying after a failed `accept` or UDP receive. Accepting resumes earlier if a
 /// file descriptor is freed.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a reading of the wall clock is cached.
 const WALL_CLOCK_TTL: Duration = Duration::from_millis(1);

@@ -3,14 +3,17 @@
 use super::RETRY_DELAY;
 use super::scheduler::Scheduler;
 use crate::driver::acceptor::Acceptor;
-use crate::driver::connection::{classify_error, is_transient_accept_error};
+use crate::driver::connection::{Socket, classify_error, is_transient_accept_error};
 use crate::driver::connection_balancer::BalancerHandle;
+use crate::driver::connection_table::ConnectionTable;
+use crate::driver::reached_limits::ReachedLimits;
 use crate::driver::ready::Token;
 use crate::log;
 use crate::sys::platform::Platform;
-use crate::transport::stream::Stop;
+use crate::transport::stream::{Stop, TransportFactory};
 use pico_core::Instant;
 use pico_core::host::{Input, Port};
+use pico_core::internal::ResourceLimit;
 use pico_core::throttle::Throttle;
 use std::mem;
 use std::net::SocketAddr;
@@ -36,11 +39,11 @@ pub(super) struct Listeners<P: Platform> {
 
 /// The driver's occupancy, as it concerns one port.
 #[derive(Clone, Copy)]
-pub(super) struct Occupancy {
-    pub(super) connections: usize,
-    pub(super) handshakes: usize,
+struct Occupancy {
+    connections: usize,
+    handshakes: usize,
     /// Whether the port has no capacity for another handshake.
-    pub(super) is_at_handshake_limit: bool,
+    is_at_handshake_limit: bool,
 }
 
 impl<P: Platform> Listeners<P> {
@@ -80,12 +83,42 @@ impl<P: Platform> Listeners<P> {
         Some(self.acceptors.get(index)?.as_ref()?.port)
     }
 
-    /// Accepts the next connection on the listener at `index`.
+    /// Accepts connections on the listener at `index` until one of them needs no handshake. The
+    /// others are reported when their handshakes complete.
     pub(super) fn accept<L>(
         &mut self,
         now: Instant,
         index: usize,
+        transports: &mut TransportFactory,
+        table: &mut ConnectionTable<P>,
+        reached_limits: &mut ReachedLimits,
+        queues: &mut Scheduler<L>,
+    ) -> Result<Input<L>, Stop> {
+        let port = self.port(index).ok_or(Stop::Pending)?;
+        loop {
+            let connections = table.len();
+            let handshakes = table.handshake_count(port);
+            let is_at_handshake_limit = transports.is_full(handshakes, connections);
+            if is_at_handshake_limit {
+                reached_limits.add(ResourceLimit::Handshakes, None);
+            }
+            let occupancy = Occupancy { connections, handshakes, is_at_handshake_limit };
+            let (stream, peer) = self.accept_one(now, index, occupancy, reached_limits, queues)?;
+            let channel = transports.accept_at(index, port, peer);
+            let is_known = channel.is_known();
+            let conn = table.add_accepted(now, Socket::Open(stream), channel, queues);
+            if is_known {
+                return Ok(Input::Accepted { conn, port, peer });
+            }
+        }
+    }
+
+    fn accept_one<L>(
+        &mut self,
+        now: Instant,
+        index: usize,
         occupancy: Occupancy,
+        reached_limits: &mut ReachedLimits,
         queues: &mut Scheduler<L>,
     ) -> Result<(P::Stream, SocketAddr), Stop> {
         while self.retry_at.is_none()
@@ -115,7 +148,7 @@ impl<P: Platform> Listeners<P> {
                     if self.error_throttle.admit(now, LOG_INTERVAL).is_some() {
                         log::accept_failed(fault);
                     }
-                    return Err(Stop::Broken(fault));
+                    reached_limits.add_fault(fault);
                 }
             }
         }

@@ -6,7 +6,9 @@ use super::RETRY_DELAY;
 use super::listeners::LOG_INTERVAL;
 use super::scheduler::Scheduler;
 use crate::driver::acceptor::Acceptor;
-use crate::driver::connection::{classify_error, is_transient_accept_error};
+use crate::driver::connection::{Socket, classify_error, is_transient_accept_error};
+use crate::driver::connection_table::ConnectionTable;
+use crate::driver::reached_limits::ReachedLimits;
 use crate::driver::ready::{ReadyQueue, Token};
 use crate::log;
 use crate::sys::listen;
@@ -69,28 +71,38 @@ impl<P: Platform> PublicPorts<P> {
         self.open.values().for_each(|listener| listener.acceptor.keep_for_successor());
     }
 
-    /// Closes all ports, and returns the connections from their backlogs.
-    pub(super) fn drain(&mut self) -> Vec<(P::Stream, Channel)> {
-        let mut accepted = Vec::new();
+    /// Closes all ports after accepting the connections in their backlogs.
+    pub(super) fn drain<L>(
+        &mut self,
+        now: Instant,
+        table: &mut ConnectionTable<P>,
+        queues: &mut Scheduler<L>,
+    ) {
         for mut listener in mem::take(&mut self.open).into_values() {
             listener.acceptor.closing = true;
-            let backlog = std::iter::from_fn(|| listener.accept().ok()?);
-            accepted.extend(backlog.take(DRAIN_ACCEPTS_MAX));
+            for _ in 0..DRAIN_ACCEPTS_MAX {
+                let Ok(Some((stream, channel))) = listener.accept() else { break };
+                table.add_accepted(now, Socket::Open(stream), channel, queues);
+            }
         }
-        accepted
     }
 
-    /// Accepts the next connection on a port.
-    pub(super) fn accept(
+    /// Accepts the connections of a port. Their preface reports them when they are read.
+    pub(super) fn accept<L>(
         &mut self,
         now: Instant,
         number: u16,
-        turn: u64,
-    ) -> Result<(P::Stream, Channel), Stop> {
-        let listener = self.open.get_mut(&number).ok_or(Stop::Pending)?;
-        while listener.acceptor.consume_accept_budget(turn) {
+        table: &mut ConnectionTable<P>,
+        reached_limits: &mut ReachedLimits,
+        queues: &mut Scheduler<L>,
+    ) -> Stop {
+        let Some(listener) = self.open.get_mut(&number) else { return Stop::Pending };
+        while listener.acceptor.consume_accept_budget(queues.turn()) {
             match listener.accept() {
-                Ok(accepted) => return accepted.ok_or(Stop::Pending),
+                Ok(Some((stream, channel))) => {
+                    table.add_accepted(now, Socket::Open(stream), channel, queues);
+                }
+                Ok(None) => return Stop::Pending,
                 Err(error) if is_transient_accept_error(&error) => {}
                 Err(error) => {
                     let fault = classify_error(&error);
@@ -99,11 +111,12 @@ impl<P: Platform> PublicPorts<P> {
                     }
                     self.stalled.insert(number);
                     self.retry_at.get_or_insert(now + RETRY_DELAY);
-                    return Err(Stop::Broken(fault));
+                    reached_limits.add_fault(fault);
+                    return Stop::Pending;
                 }
             }
         }
-        Err(Stop::Later)
+        Stop::Later
     }
 
     /// Starts an event loop turn.

@@ -10,7 +10,7 @@ use crate::transport::tls::TlsPort;
 use bytes::Buf as _;
 use mock_platform::{ARRIVED, IS_FULL, MockPlatform, READ};
 use pico_core::host::{Port, Transport};
-use pico_core::id::WorkerId;
+use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::{Machine, drive};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
@@ -67,7 +67,7 @@ fn port_is_reported_closed_after_its_last_handshake_completes() {
         TransportFactory::plain().with_tls(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
     let mut node = Node::new(1, &transports);
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
-    node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
+    node.until(|node| node.workers[0].sockets.connections.handshake_count(Port::Proxy) == 1);
     let Worker { sockets, host } = &mut node.workers[0];
     sockets.act(host, Action::Unlisten(Port::Proxy));
     node.until(|node| node.workers[0].sockets.listeners.port(PROXY).is_none());
@@ -123,13 +123,13 @@ fn preface_data_is_reported_before_the_connection_is_accepted() {
         &TransportFactory::plain().with_preface(Port::Proxy, Arc::new(PortByte), LIMIT),
     );
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
-    node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
+    node.until(|node| node.workers[0].sockets.connections.handshake_count(Port::Proxy) == 1);
     assert_eq!(node.workers[0].host.port_events, []);
     stream.write_all(b"\x07request").unwrap();
     node.until(|node| !node.workers[0].host.received.is_empty());
     let Worker { sockets, host } = &node.workers[0];
     assert_eq!(host.port_events, [PortEvent::Notice, PortEvent::Accepted]);
-    assert_eq!(sockets.handshakes.count(Port::Proxy), 0);
+    assert_eq!(sockets.connections.handshake_count(Port::Proxy), 0);
 }
 
 #[test]
@@ -237,10 +237,11 @@ impl Node {
         for _ in 0..LIMIT {
             let dial = Socket::Dialing(Box::pin(std::future::pending()));
             let to = self.ports[PROXY].1.local_addr().unwrap();
-            sockets.add_connection(
+            sockets.connections.add(
                 ids.issue(),
                 dial,
                 TransportFactory::plain().dial(to, Transport::Plain),
+                &mut sockets.scheduler,
             );
         }
         sockets.listeners.connection_closed(sockets.connections.len(), &mut sockets.scheduler);

@@ -2,6 +2,8 @@
 
 use super::preface::Rejection;
 use super::{Channel, Origin};
+use crate::log;
+use crate::transport::tls::Missing;
 use pico_core::Instant;
 use pico_core::host::Port;
 use pico_core::id::ConnId;
@@ -121,17 +123,47 @@ impl PendingHandshakes {
         Some(LogEvent::Untrusted { peer: channel.peer(), why, suppressed })
     }
 
-    /// Returns what to log about a connection that has ended in its preface stage, and the number
-    /// of similar rejections that rate limiting has suppressed since the last report.
-    pub(crate) fn report_preface_rejection(
+    /// Logs why a connection has failed its preface, handshake or authentication, if it has.
+    pub(crate) fn log_failure(
         &mut self,
         now: Instant,
-        channel: &Channel,
-        timed_out: bool,
-    ) -> Option<(Rejection, u64)> {
-        let rejection = channel.preface_rejection(timed_out)?;
-        let throttle = self.preface_throttles.entry(rejection).or_default();
-        Some((rejection, throttle.admit(now, REPORT_INTERVAL)?))
+        channel: &mut Channel,
+        why: Option<HandshakeError>,
+        log_sink: &dyn Fn(LogEvent),
+    ) {
+        if let Some(rejection) = channel.preface_rejection(why == Some(HandshakeError::Late))
+            && let throttle = self.preface_throttles.entry(rejection).or_default()
+            && let Some(suppressed) = throttle.admit(now, REPORT_INTERVAL)
+        {
+            let cause = (rejection.reason, rejection.hint);
+            log::connection_rejected(rejection.port, channel.peer(), cause, suppressed);
+            return;
+        }
+        let event = self.report_failure(now, channel, why);
+        let is_reported = event.is_some();
+        match (event, channel.tls_rejection()) {
+            // `TlsError` has no variant for this cause, so the log event would blame the peer.
+            (Some(LogEvent::TlsFailed { port, peer, suppressed, .. }), Some(rejection))
+                if rejection.missing == Some(Missing::OwnCertificate) =>
+            {
+                log::tls::inbound_failed(port, peer, &rejection.reason, suppressed);
+            }
+            (Some(event), _) => log_sink(event),
+            (None, _) => {}
+        }
+        let Some(rejection) = channel.tls_rejection() else { return };
+        let why = &rejection.reason;
+        let hint = rejection.remedy;
+        match channel.origin() {
+            Origin::Dialled(peer) => {
+                let lacks_alt_name = rejection.missing == Some(Missing::AltName);
+                log::tls::outbound_rejected(peer, why, hint, lacks_alt_name);
+            }
+            Origin::Accepted(port, peer) if is_reported => {
+                log::tls::inbound_rejected(port, peer, why, hint);
+            }
+            Origin::Accepted(..) => {}
+        }
     }
 }
 
