@@ -481,7 +481,7 @@
   replace: "old.is_some_and(|old| old.inheritance()"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }
 - name: forgotten-agent-reopens-a-site
-  file: core/src/agent/tunnels/standby.rs
+  file: core/src/agent/tunnels/introduction.rs
   find: "protection < Protection::Password"
   replace: "protection < Protection::Password && false"
   killed-by: { simulator: swarm --scenario sites --seeds 0..20 }

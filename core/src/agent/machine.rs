@@ -119,7 +119,7 @@ impl AgentMachine {
 
     /// Returns `true` if the agent has listeners and the server permanently rejected all of them.
     pub fn failed(&self) -> bool {
-        self.tunnels.all_rejected()
+        self.tunnels.groups().all_rejected()
     }
 
     /// Returns the number of calls in flight.
@@ -177,7 +177,7 @@ impl AgentMachine {
         let redundant = self.handovers.duplicate_listeners(&self.listeners, &self.tunnels);
         let uncounted: BTreeSet<_> =
             redundant.chain(self.removed_listeners.iter().copied()).collect();
-        self.tunnels.add_to_status(&mut status, &uncounted);
+        self.tunnels.groups().add_to_status(&mut status, &uncounted);
         self.listeners.add_to_status(&mut status, &uncounted);
         self.calls.add_to_status(&mut status);
         self.io.push_action(Action::Letter {

@@ -16,7 +16,7 @@ pub(super) struct MigrationLimiter {
 impl Tunnels {
     /// Handles the outcome of a lookup of the server's name, which may have `lost_addresses`.
     pub(crate) fn on_server_resolved(&mut self, io: &mut Io, lost_addresses: bool) {
-        if self.active_listeners > 0 {
+        if self.groups.has_active() {
             io.touch_dns_entry(self.server_name_id);
         }
         // With a proxy, the addresses are the proxy's and do not determine the node.

@@ -5,40 +5,42 @@ mod attempts;
 mod backoff;
 mod dials;
 mod extra_tunnel;
+mod groups;
+mod introduction;
 mod migration;
 mod outage;
 mod redundancy;
+mod refusals;
 mod registration;
 mod replacement;
 mod standby;
 
 use super::dns_cache::{NameId, Waiter};
 use super::io::{Io, Timer};
-use super::listeners::{Listener, ListenerKey, PerListener};
+use super::listeners::{Listener, ListenerKey};
 use super::message::BearerToken;
 use super::options::Options;
 use super::settings::authority;
-use super::status::Status;
 use super::uplinks::{UplinkEvent, Uplinks};
 use crate::access::login::wire;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::history::AgentReport;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
-use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::Fields;
-use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED, REMOTE_AGENT};
-use crate::protocols::tunnel::Refusal;
-use crate::protocols::{rpc, tcp};
+use crate::protocols::protection::ACCESS_REPORTS_HEADER;
+use crate::protocols::rpc;
 use crate::routing::EndpointId;
 use attempts::Failure;
 use backoff::{JITTER_WINDOW, jitter};
 use dials::DialQueue;
+use groups::Groups;
+use introduction::Introduction;
 use migration::MigrationLimiter;
 use redundancy::{ListenerState, RegistrationGroup};
+use refusals::{RefusalPolicy, Verdict};
 use registration::{Registration, Stage};
 
 /// Identifies one of a listener's registrations. The first slots of all listeners sort first.
@@ -50,10 +52,11 @@ pub(super) struct RegistrationId {
 
 /// The registrations of all listeners with the server.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Tunnels {
     pub(super) uplinks: Uplinks,
-    groups: PerListener<RegistrationGroup>,
+    groups: Groups,
+    introduction: Introduction,
+    refusal_policy: RefusalPolicy,
     dial_queue: DialQueue,
     migration_limiter: MigrationLimiter,
     /// The DNS cache entry of the host that tunnels dial: the server, or the proxy if one is
@@ -64,20 +67,8 @@ pub(super) struct Tunnels {
     /// The proxy's host and port, if a proxy is configured.
     proxy: Option<String>,
     max_per_listener: usize,
-    /// The instance ID of the process, if the agent introduces itself to the nodes' history.
-    instance: Option<u64>,
-    /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
-    can_refresh_token: bool,
-    report_access: bool,
     serves_while_stopping: bool,
-    prefer_protected_agents: bool,
-    machine: Option<u64>,
-    run: Option<AgentRun>,
     has_displaced_listener: bool,
-    /// The number of listeners that have not been stopped or rejected.
-    active_listeners: usize,
-    /// Whether any listener has ever been online.
-    ever_online: bool,
     /// Whether a registration's stage was set since
     /// [`take_stage_changed`](Self::take_stage_changed).
     stage_changed: bool,
@@ -88,7 +79,9 @@ impl Tunnels {
         let Options { server, proxy, .. } = options;
         Self {
             uplinks,
-            groups: PerListener::new(),
+            groups: Groups::new(),
+            introduction: Introduction::new(options),
+            refusal_policy: RefusalPolicy::new(options.can_refresh_token),
             dial_queue: DialQueue::new(proxy.is_some()),
             migration_limiter: MigrationLimiter::default(),
             server_host: if server.host.contains(':') {
@@ -102,16 +95,8 @@ impl Tunnels {
             },
             proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Transport::Plain)),
             max_per_listener: options.tunnels,
-            instance: options.instance,
-            can_refresh_token: options.can_refresh_token,
-            report_access: options.report_access,
             serves_while_stopping: options.serves_while_stopping,
-            prefer_protected_agents: options.prefer_protected_agents,
-            machine: options.machine,
-            run: options.run,
             has_displaced_listener: false,
-            active_listeners: 0,
-            ever_online: false,
             stage_changed: false,
         }
     }
@@ -122,34 +107,12 @@ impl Tunnels {
 
     /// Returns `true` if no connection to the server is open, and none will be opened.
     pub(super) fn is_finished(&self) -> bool {
-        self.active_listeners == 0 && self.uplinks.is_empty()
+        !self.groups.has_active() && self.uplinks.is_empty()
     }
 
-    /// Returns `true` if there are listeners and the server permanently rejected all of them.
-    pub(super) fn all_rejected(&self) -> bool {
-        let keys = self.listeners();
-        !keys.is_empty()
-            && keys.iter().all(|key| self.groups.at(*key).state == ListenerState::Rejected)
-    }
-
-    /// Adds the number of listeners in each state, and of their tunnels, to `status`. Of the
-    /// listeners in `uncounted`, only the tunnels are added.
-    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
-        for key in self.listeners() {
-            let group = self.groups.at(key);
-            let tunnels =
-                group.all().map(|one| one.draining_tunnels.len() + usize::from(one.is_online()));
-            let tunnels: usize = tunnels.sum();
-            status.tunnels += tunnels;
-            match group.state {
-                _ if uncounted.contains(&key) => {}
-                ListenerState::Rejected => status.rejected_listeners += 1,
-                ListenerState::Active | ListenerState::Stopped if tunnels > 0 => {
-                    status.online_listeners += 1;
-                }
-                ListenerState::Active | ListenerState::Stopped => status.offline_listeners += 1,
-            }
-        }
+    /// Returns the state of all listeners.
+    pub(super) const fn groups(&self) -> &Groups {
+        &self.groups
     }
 
     pub(super) fn is_online(&self, listener: ListenerKey) -> bool {
@@ -195,8 +158,7 @@ impl Tunnels {
 
     /// Adds a listener, which connects after [`start_listener`](Self::start_listener).
     pub(super) fn add_listener(&mut self, now: Instant, key: ListenerKey, listener: &Listener) {
-        self.groups.insert(key, RegistrationGroup::new(now, key, listener, self.max_per_listener));
-        self.active_listeners += 1;
+        self.groups.add(key, RegistrationGroup::new(now, key, listener, self.max_per_listener));
     }
 
     /// Reports the access of a listener that has been updated in place.
@@ -205,13 +167,13 @@ impl Tunnels {
         let before = access.own_report();
         access.update(listener);
         let report = access.own_report();
-        if self.report_access {
+        if self.introduction.asks_for_access_reports() {
             if report != before {
                 for conn in self.uplinks.conns_for_listener(Some(key)) {
                     self.uplinks.send_access_report(io, conn, &report);
                 }
             }
-            self.report_access_change(io, RegistrationId { index: 0, listener: key });
+            self.groups.report_access(io, key);
         }
     }
 
@@ -226,7 +188,7 @@ impl Tunnels {
 
     /// Reports a private link for which no public URL has arrived.
     pub(super) fn on_link_url_timeout(&mut self, io: &mut Io, listener: ListenerKey) {
-        self.report_access_change(io, RegistrationId { index: 0, listener });
+        self.groups.report_access(io, listener);
     }
 
     /// Reports that a listener's private link has expired.
@@ -265,7 +227,7 @@ impl Tunnels {
     /// Stops dialing for these listeners, and asks the server to send no new calls to them.
     pub(super) fn stop_listeners(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
         for listener in listeners {
-            self.deactivate_listener(*listener, ListenerState::Stopped);
+            self.groups.deactivate(*listener, ListenerState::Stopped);
         }
         self.uplinks.mark_stopping(io, listeners);
         self.dial_queue.retain(|at| self.groups.at(at.listener).state == ListenerState::Active);
@@ -318,19 +280,9 @@ impl Tunnels {
         at: RegistrationId,
         mut more: Fields,
     ) {
-        let RegistrationGroup { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
-        access.protection(self.prefer_protected_agents).write_header(&mut more);
-        if let Some(declaration) = access.declaration {
-            declaration.write_headers(&mut more, tcp.is_none());
-        }
-        self.sharing_terms(at).write_headers(&mut more);
-        if self.report_access {
-            more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
-        }
-        if let instance @ Some(_) = self.instance {
-            AgentReport { instance, outage: outage.report(io.now()) }.write(&mut more);
-        }
-        self.uplinks.start_handshake(io, conn, endpoint.as_str(), *tcp, more);
+        let group = self.groups.at(at.listener);
+        self.introduction.write_headers(io.now(), group, &mut more);
+        self.uplinks.start_handshake(io, conn, group.endpoint.as_str(), group.tcp, more);
         if self.dial_queue.on_proxy_accepted() {
             self.start_queued_dials(io);
         }
@@ -367,33 +319,14 @@ impl Tunnels {
             UplinkEvent::Rpc(_) | UplinkEvent::Timeout => {}
             UplinkEvent::Unreachable(fault) => self.on_dial_failed(io, at, conn, fault.into()),
             UplinkEvent::Refused(refusal, token) => {
-                self.on_handshake_refused(io, at, conn, &refusal, token);
+                let group = self.groups.at_mut(at.listener);
+                let verdict = self.refusal_policy.judge(group, &refusal, token);
+                self.on_refused(io, at, conn, verdict);
             }
             UplinkEvent::Closed(why) => self.on_closed(io, at, conn, why),
         }
-        if self.report_access {
-            self.report_access_change(io, at);
-        }
-    }
-
-    /// Reports who can reach a listener, if that has changed.
-    fn report_access_change(&mut self, io: &mut Io, at: RegistrationId) {
-        let is_alone = self.groups.len() == 1;
-        let group = self.group_mut(at);
-        let online = group.all().filter(|one| one.is_online()).filter_map(Registration::conn);
-        let online: Vec<_> = online.collect();
-        if let Some(access) = group.access.poll_access_change(&online, is_alone) {
-            let endpoint = group.endpoint.clone();
-            let (_, service) = group.endpoint_and_service_names();
-            io.log(LogEvent::AccessChanged { endpoint, service, access });
-        }
-        if !online.is_empty()
-            && let Some((url, link)) =
-                group.access.poll_link_change(io, at.listener, &group.public_urls)
-        {
-            let endpoint = group.endpoint.clone();
-            let (_, service) = group.endpoint_and_service_names();
-            io.log(LogEvent::LinkChanged { endpoint, service, url, link });
+        if self.introduction.asks_for_access_reports() {
+            self.groups.report_access(io, at.listener);
         }
     }
 
@@ -406,8 +339,11 @@ impl Tunnels {
         conn: ConnId,
         answer: &Fields,
     ) {
+        let instance = self.uplinks.get(conn).and_then(|uplink| uplink.node_instance);
         if self.group(at).access.needs_login() && !wire::is_support_announced(answer) {
-            return self.on_login_unsupported(io, at, conn);
+            self.uplinks.remove(io, conn);
+            let verdict = refusals::judge_missing_login(self.group_mut(at), instance.is_some());
+            return self.on_refused(io, at, conn, verdict);
         }
         self.group_mut(at).unsupported_retries_remaining = None;
         if let Registration {
@@ -418,7 +354,6 @@ impl Tunnels {
         {
             self.dial_queue.record_backlog(io.now(), to);
         }
-        let instance = self.uplinks.get(conn).and_then(|uplink| uplink.node_instance);
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, instance);
         if taken && !self.registration(at).is_extra_tunnel {
             self.uplinks.remove(io, conn);
@@ -433,7 +368,7 @@ impl Tunnels {
             // regular tunnel.
             self.registration_mut(at).is_extra_tunnel = false;
         }
-        if self.report_access {
+        if self.introduction.asks_for_access_reports() {
             self.group_mut(at).access.add_tunnel(
                 conn,
                 instance,
@@ -447,74 +382,17 @@ impl Tunnels {
         }
     }
 
-    /// Closes a connection to a node that cannot log users in. In a cluster, the next attempt may
-    /// reach a node that can.
-    fn on_login_unsupported(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
-        let is_cluster =
-            self.uplinks.get(conn).is_some_and(|uplink| uplink.node_instance.is_some());
-        self.uplinks.remove(io, conn);
-        let left = &mut self.group_mut(at).unsupported_retries_remaining;
-        if left.is_some_and(|left| left == 0 || !is_cluster) {
-            return self.reject_registration(io, at, conn, 501, LOGIN_UNSUPPORTED.into());
-        }
-        *left = left.map(|left| left - 1);
-        self.on_dial_failed(io, at, conn, DisconnectReason::Reason(Reason::UpgradeRequired).into());
-    }
-
-    /// Handles an HTTP error response to a handshake in which the agent presented the token of
-    /// generation `token`.
-    fn on_handshake_refused(
-        &mut self,
-        io: &mut Io,
-        at: RegistrationId,
-        conn: ConnId,
-        refusal: &Refusal,
-        token: usize,
-    ) {
-        let status = refusal.status;
-        let mut code = refusal.error_code();
-        // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
-        // the node may be transient.
-        let lasts = Refusal::is_permanent(status) && refusal.is_from_node();
-        // If the agent has been online before, `bad_request` is not permanent: this one node may
-        // have switched to TLS.
-        let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.codes().code);
-        // The server has accepted this listener before, so the cause may pass: a node's clock can
-        // jump, and its keys or rules can be wrong for a while.
-        let lasts = lasts && !self.group(at).was_online;
-        // A node without TCP support takes the end of the path for a part of the endpoint ID.
-        if self.group(at).tcp.is_some() && code == Reason::InvalidEndpoint.codes().code {
-            let left = &mut self.group_mut(at).unsupported_retries_remaining;
-            if *left != Some(0) {
-                *left = left.map(|left| left - 1);
-                return self.on_dial_failed(
-                    io,
-                    at,
-                    conn,
-                    DisconnectReason::Reason(Reason::NotImplemented).into(),
-                );
+    fn on_refused(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, verdict: Verdict) {
+        match verdict {
+            Verdict::Retry(failure) => self.on_dial_failed(io, at, conn, failure),
+            Verdict::AwaitToken { generation, failure } => {
+                self.registration_mut(at).rejected_token_generation = Some(generation);
+                self.on_dial_failed(io, at, conn, failure);
             }
-            code = tcp::UNSUPPORTED_ERROR_CODE.into();
+            Verdict::Reject { status, code } => {
+                self.reject_registration(io, at, conn, status, code)
+            }
         }
-        if refusal.is_for_remote_agent() {
-            code = REMOTE_AGENT.into();
-        }
-        // If the token can be replaced, a later token may be accepted or grant more endpoints.
-        // A listener that has been online keeps retrying anyway, so a new token should wake it.
-        let awaits_token = self.can_refresh_token || self.group(at).was_online;
-        let by_token = awaits_token && matches!(status, 401 | 403) && code != REMOTE_AGENT;
-        if by_token {
-            self.registration_mut(at).rejected_token_generation = Some(token);
-        }
-        if by_token || !lasts {
-            let failure = Failure {
-                retry_after: refusal.retry_after,
-                gateway_error: refusal.gateway_fault(),
-                ..DisconnectReason::Status(status).into()
-            };
-            return self.on_dial_failed(io, at, conn, failure);
-        }
-        self.reject_registration(io, at, conn, status, code);
     }
 
     /// Ends a registration for good, and its listener unless another registration is active.
@@ -531,7 +409,7 @@ impl Tunnels {
         }
         self.set_stage(io, at, Stage::Ended);
         if self.group(at).others(at).all(Registration::is_inactive) {
-            self.deactivate_listener(at.listener, ListenerState::Rejected);
+            self.groups.deactivate(at.listener, ListenerState::Rejected);
             let (endpoint, service) = self.group(at).endpoint_and_service_names();
             io.log(LogEvent::Rejected { endpoint, service, status, code });
         }
@@ -559,7 +437,7 @@ impl Tunnels {
         let registration = self.registration_mut(at);
         registration.node_name.clone_from(&node);
         registration.is_extra_tunnel = false;
-        self.ever_online = true;
+        self.refusal_policy.on_online();
         self.group_mut(at).was_online = true;
         self.group_mut(at).outage.end();
         io.log(if other_online {
@@ -638,14 +516,6 @@ impl Tunnels {
             // dialed address would be misleading. Report the server's name instead.
             self.registration_mut(at).last_dialed_address = None;
             self.report_offline(io, at, why, retry);
-        }
-    }
-
-    fn deactivate_listener(&mut self, listener: ListenerKey, state: ListenerState) {
-        let group = self.groups.at_mut(listener);
-        if group.state == ListenerState::Active {
-            group.state = state;
-            self.active_listeners -= 1;
         }
     }
 

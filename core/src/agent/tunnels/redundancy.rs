@@ -187,12 +187,40 @@ impl RegistrationGroup {
         self.all().filter(|one| !one.is_inactive() && !one.is_extra_tunnel).count()
     }
 
+    /// Counts a node that lacks a feature of the listener. Returns `false` if no retry is left.
+    pub(super) const fn take_unsupported_retry(&mut self) -> bool {
+        match &mut self.unsupported_retries_remaining {
+            Some(0) => return false,
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        true
+    }
+
     /// Stores the public URLs that a node sent, and reports them if they changed.
     pub(super) fn set_urls(&mut self, io: &mut Io, urls: Vec<String>) {
         if self.public_urls != urls {
             self.public_urls = urls;
             self.urls_changed = true;
             self.report_urls(io);
+        }
+    }
+
+    /// Reports the listener's access and private link if they have changed. `is_alone` is set if
+    /// the agent has no other listener.
+    pub(super) fn report_access(&mut self, io: &mut Io, is_alone: bool) {
+        let online = self.all().filter(|one| one.is_online()).filter_map(Registration::conn);
+        let online: Vec<_> = online.collect();
+        if let Some(access) = self.access.poll_access_change(&online, is_alone) {
+            let (_, service) = self.endpoint_and_service_names();
+            io.log(LogEvent::AccessChanged { endpoint: self.endpoint.clone(), service, access });
+        }
+        if !online.is_empty()
+            && let Some((url, link)) =
+                self.access.poll_link_change(io, self.listener, &self.public_urls)
+        {
+            let (_, service) = self.endpoint_and_service_names();
+            io.log(LogEvent::LinkChanged { endpoint: self.endpoint.clone(), service, url, link });
         }
     }
 

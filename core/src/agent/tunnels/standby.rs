@@ -5,9 +5,7 @@ use super::{RegistrationId, Tunnels};
 use crate::agent::io::{Io, Timer};
 use crate::basics::id::ConnId;
 use crate::interface::log_event::LogEvent;
-use crate::protocols::protection::{
-    AccessReport, DISPLACED, NAME_IN_USE, Protection, SUPERSEDED, SharingTerms,
-};
+use crate::protocols::protection::{AccessReport, DISPLACED, NAME_IN_USE, SUPERSEDED};
 
 /// How a listener started, according to its first access report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,14 +17,6 @@ pub(super) enum Role {
 }
 
 impl Tunnels {
-    pub(super) fn sharing_terms(&self, at: RegistrationId) -> SharingTerms {
-        let group = self.group(at);
-        let protection = group.access.protection(self.prefer_protected_agents);
-        let yields = protection < Protection::Password;
-        let is_displacement_final = yields && group.role != Some(Role::Fallback);
-        SharingTerms { machine: self.machine, is_displacement_final, run: self.run }
-    }
-
     /// Returns whether a listener was displaced. The agent must then keep running, because a
     /// supervisor would restart it, and thereby make the endpoint public again.
     pub(in crate::agent) const fn has_displaced_listener(&self) -> bool {
@@ -44,7 +34,7 @@ impl Tunnels {
         let group = self.group_mut(at);
         let is_current = group.state == ListenerState::Active && !group.access.superseded;
         if is_current && name_in_use && group.role.is_none() {
-            self.deactivate_listener(at.listener, ListenerState::Rejected);
+            self.groups.deactivate(at.listener, ListenerState::Rejected);
             return self.give_up(io, at, NAME_IN_USE);
         }
         group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
@@ -55,13 +45,14 @@ impl Tunnels {
         }
         group.access.active_since = (!standby).then_some(active_since);
         group.access.on_access_report(conn, report);
+        let terms = self.introduction.sharing_terms(self.group(at));
         // A protected agent yields only to a newer run.
-        let is_superseded = self.run.is_some();
-        let is_final = is_superseded || self.sharing_terms(at).is_displacement_final;
+        let is_superseded = terms.run.is_some();
+        let is_final = is_superseded || terms.is_displacement_final;
         if is_current && standby && !name_in_use && is_final {
             self.has_displaced_listener = true;
             self.group_mut(at).access.is_displaced = true;
-            self.report_access_change(io, at);
+            self.groups.report_access(io, at.listener);
             self.give_up(io, at, if is_superseded { SUPERSEDED } else { DISPLACED });
             // The old link or password must not keep a WebSocket open.
             if is_superseded {
