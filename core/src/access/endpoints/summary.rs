@@ -55,7 +55,7 @@ mod tests {
     fn only_an_unrestricted_audience_is_described_as_anyone() {
         assert_eq!(describe_audience(&[], false), "anyone");
         assert!(!describe_audience(&[], true).contains("anyone"));
-        for restriction in Restriction::ALL {
+        for &restriction in Restriction::ALL {
             let is_open = matches!(restriction, Denylist | PublicPaths);
             let text = describe_audience(&[restriction], false);
             assert_eq!(text.contains("anyone"), is_open, "{text}");

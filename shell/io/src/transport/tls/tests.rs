@@ -2,6 +2,7 @@
 
 use super::crl::Crls;
 use super::pair::{self, CertifiedPair};
+use super::pem::Source;
 use super::verifier::Verifier;
 use super::x509::sequence_elements;
 use super::{provider, sni_resolver::SniResolver};
@@ -35,10 +36,7 @@ impl Ca {
         let key = KeyPair::generate().unwrap();
         let chain = vec![params.signed_by(&key, &self.1).unwrap().der().clone()];
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-        CertifiedKey::new(
-            chain,
-            pair::load_signing_key(&key, &provider(), super::pem::Source::File).unwrap(),
-        )
+        CertifiedKey::new(chain, pair::load_signing_key(&key, &provider(), Source::File).unwrap())
     }
 
     /// Issues a certificate and edits its signed fields, which invalidates the CA's signature.
@@ -173,7 +171,7 @@ fn both_sides_explain_a_cipher_mismatch() {
 fn a_version_1_certificate_can_be_presented_by_a_client_but_not_served() {
     let CertifiedKey { cert, key, .. } = Ca::new().version_1();
     let keys = [key];
-    assert!(pair::build_certified_key(&cert, &keys, super::pem::Source::File).is_ok());
+    assert!(pair::build_certified_key(&cert, &keys, Source::File).is_ok());
     assert!(CertifiedPair::new(&cert, &keys).unwrap_err().contains("version 1"));
 }
 
