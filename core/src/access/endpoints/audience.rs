@@ -161,6 +161,13 @@ impl<'a> Audience<'a> {
             return describe_audience(&[Restriction::Blocked], false);
         }
         let mut restrictions = self.restrictions();
+        // A rule without users refuses the same clients as a missing declaration.
+        for refusal in self.conditions.iter().filter(|condition| condition.is_refusal()) {
+            restrictions.push(Restriction::Undeclared);
+            if !refusal.scope.covers_all_paths() {
+                restrictions.push(Restriction::PublicPaths);
+            }
+        }
         // Reports list denylists separately, so a change of bans leaves the summary as it was.
         restrictions.retain(|kind| *kind != Restriction::Denylist);
         if self.has(|requirement| matches!(requirement, Requirement::Private(_))) {
@@ -250,10 +257,11 @@ impl Requirement<'_> {
 
 impl Scope<'_> {
     pub(crate) const fn is_everything(&self) -> bool {
-        self.only.is_none()
-            && self.outside.is_empty()
-            && self.public_paths.is_empty()
-            && !self.exempts_preflights
+        self.covers_all_paths() && !self.exempts_preflights
+    }
+
+    const fn covers_all_paths(&self) -> bool {
+        self.only.is_none() && self.outside.is_empty() && self.public_paths.is_empty()
     }
 
     fn includes(&self, head: &RequestHead) -> bool {
@@ -370,3 +378,20 @@ pub(crate) fn is_allowlist(networks: &[IpNet]) -> bool {
 
 /// The length from which the comparison with a denylist is remembered.
 const LONG_LIST: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_with_public_paths_is_summarized_as_neither_open_nor_closed() {
+        let public_paths = [PathPattern::parse("/hook").unwrap()];
+        let source = Source::Other("test");
+        for requirement in [Requirement::Impossible("no users"), Requirement::Undeclared] {
+            let scope = Scope { public_paths: &public_paths, ..Scope::default() };
+            let mut audience = Audience::default();
+            audience.conditions.push(Condition { requirement, scope, source });
+            assert_eq!(audience.summary(), "nobody, except on some paths");
+        }
+    }
+}

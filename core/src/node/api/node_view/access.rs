@@ -74,8 +74,13 @@ impl<'a> EffectiveAccess<'a> {
             names.push(Restriction::PublicPaths.name().into());
             restrictions.push(Restriction::PublicPaths);
         }
+        let is_undeclared = restrictions.contains(&Restriction::Undeclared);
+        if is_undeclared && !restrictions.contains(&Restriction::Blocked) {
+            // A rule exempts some requests from the refusal, even if an allowlist covers them.
+            restrictions.push(Restriction::PublicPaths);
+        }
         let mut summary = describe_audience(&restrictions, has_agent_credentials);
-        if restrictions.contains(&Restriction::Undeclared) {
+        if is_undeclared {
             summary += " (needs --public)";
         }
         (names, summary)
