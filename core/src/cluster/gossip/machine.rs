@@ -423,6 +423,15 @@ impl Machine {
         self.local_health
     }
 
+    /// Like [`Input::Serve`], but fires no timer, so that consecutive calls are committed together.
+    /// An input would first commit the preceding change, and then debounce its own.
+    pub(crate) fn serve(&mut self, now: Instant, endpoint: &EndpointId, upstreams: u32) {
+        self.clock.advance(now);
+        if !self.has_left() {
+            self.set_local_upstreams(endpoint, upstreams);
+        }
+    }
+
     fn on_timer(&mut self, key: TimerKey) {
         match key {
             TimerKey::ProtocolPeriod => self.probe_next_member(),

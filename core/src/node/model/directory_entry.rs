@@ -10,7 +10,7 @@ pub(in crate::node) use advertisements::DirectoryDecoder;
 use super::last_members::DiskId;
 use crate::basics::prelude::*;
 use crate::basics::varint;
-use crate::cluster::gossip::{self, directory::Op};
+use crate::cluster::gossip::directory::Op;
 use crate::cluster::records::Summary;
 use crate::protocols::agent_run::AgentRun;
 use crate::routing::{Advertisement, EndpointId, Protocol, RouteKey};
@@ -68,9 +68,8 @@ pub enum BootstrapStage {
 }
 
 impl DirectoryEntry {
-    /// Returns the inputs that make this change in the node's own directory. Gossip ignores those
-    /// that change nothing, and commits the others together.
-    pub fn encode(self) -> Vec<gossip::Input> {
+    /// Returns the names and unrounded weights that make this change in the node's own directory.
+    pub fn encode(self) -> Vec<(EndpointId, u32)> {
         let (endpoint, upstreams) = match self {
             Self::Route(key, tunnels) => (key.encode().into_owned(), tunnels),
             Self::Advertisement(key, advertisement) => {
@@ -95,7 +94,7 @@ impl DirectoryEntry {
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
             Self::Disk(disk, is_set) => (name(&[DISK_PREFIX, &disk.to_string()]), is_set.into()),
         };
-        vec![gossip::Input::Serve { endpoint, upstreams }]
+        vec![(endpoint, upstreams)]
     }
 
     /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name,
@@ -161,16 +160,15 @@ const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport:
 mod tests {
     use super::DirectoryEntry as Entry;
     use super::*;
+    use crate::cluster::gossip::directory::weight_of;
 
     fn op(name: &str, weight: u8) -> Op {
         Op { endpoint: name.parse().unwrap(), weight }
     }
 
     fn encode(entry: Entry) -> Op {
-        let Some(gossip::Input::Serve { endpoint, upstreams }) = entry.encode().pop() else {
-            unreachable!()
-        };
-        Op { endpoint, weight: gossip::directory::weight_of(upstreams) }
+        let (endpoint, upstreams) = entry.encode().pop().unwrap();
+        Op { endpoint, weight: weight_of(upstreams) }
     }
 
     #[test]

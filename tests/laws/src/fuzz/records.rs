@@ -1,6 +1,6 @@
 //! Fuzzes the codec of replicated records.
 
-use pico_core::gossip::{Input, directory::Op};
+use pico_core::gossip::directory::Op;
 use pico_core::internal::records::{Page, Push, Record, Request, WriteLockRequest};
 use pico_core::internal::server::DirectoryEntry;
 use pico_core::routing::EndpointId;
@@ -28,7 +28,7 @@ pub(super) fn packets(data: &[u8]) {
     }
     let decode = |endpoint, weight| DirectoryEntry::decode(Op { endpoint, weight });
     if let Some(entry) = EndpointId::parse(data).ok().and_then(|name| decode(name, 1)) {
-        let Some(Input::Serve { endpoint, upstreams: 1 }) = entry.clone().encode().pop() else {
+        let Some((endpoint, 1)) = entry.clone().encode().pop() else {
             panic!("{entry:?} has changed its weight");
         };
         assert_eq!(decode(endpoint, 1), Some(entry));

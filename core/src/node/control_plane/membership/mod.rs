@@ -166,8 +166,8 @@ impl Membership {
                 self.pending_events.push(Event::DirectoriesChanged(revealed));
             }
         }
-        for input in entry.encode() {
-            self.gossip.handle(now, input);
+        for (name, weight) in entry.encode() {
+            self.gossip.serve(now, &name, weight);
         }
     }
 
@@ -425,6 +425,7 @@ mod tests {
     use super::*;
     use crate::interface::host::{Action, Fault};
     use crate::node::control_plane::test_kit::{address, empty_records, member_config};
+    use crate::routing::{Advertisement, RouteKey};
 
     const NOW: Instant = Instant::ZERO;
 
@@ -436,6 +437,19 @@ mod tests {
     fn node_without_seeds_is_ready_at_once() {
         let (mut membership, mut io) = member(&NodeConfig { seeds: Vec::new(), ..member_config() });
         assert!(matches!(membership.pump(&mut io)[..], [Event::Ready]));
+    }
+
+    #[test]
+    fn route_and_its_advertisement_are_committed_together() {
+        let (mut membership, _) = member(&member_config());
+        let now = NOW + Duration::from_millis(100);
+        let key: RouteKey = "shop".parse().unwrap();
+        let paused = Advertisement { available: Some(0), ..Advertisement::default() };
+        membership.advertise(now, DirectoryEntry::Route(key.clone(), 1));
+        membership.advertise(now, DirectoryEntry::Advertisement(key, paused));
+        membership.tick(now);
+        let gossip = membership.gossip();
+        assert_eq!(gossip.directory(gossip.me().boot).unwrap().iter().count(), 2);
     }
 
     #[test]

@@ -8,15 +8,14 @@
 use super::{DirectoryEntry, encode_as_weight, name};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::cluster::gossip;
 use crate::cluster::gossip::directory::{Op, Replica};
 use crate::protocols::protection::{Declaration, Protection};
-use crate::routing::{Advertisement, AgentDistance, Peers, RouteKey};
+use crate::routing::{Advertisement, AgentDistance, EndpointId, Peers, RouteKey};
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
 
 /// The encoding of one field. The weight 0 removes the entry, and stands for the field's default.
-/// Gossip [rounds](gossip::directory::weight_of) weights above 4 down.
+/// Gossip [rounds](crate::cluster::gossip::directory::weight_of) weights above 4 down.
 struct Field {
     /// Four bytes, for which [`KEY_BYTES_MAX`] leaves room.
     prefix: &'static str,
@@ -144,14 +143,11 @@ impl DirectoryDecoder {
     }
 }
 
-/// Returns the inputs that set all entries of an advertisement in this node's directory.
-pub(super) fn encode(key: &RouteKey, advertisement: Advertisement) -> Vec<gossip::Input> {
+/// Returns the names and weights of all entries of an advertisement in this node's directory.
+pub(super) fn encode(key: &RouteKey, advertisement: Advertisement) -> Vec<(EndpointId, u32)> {
     let suffix = suffix_of(key);
-    let inputs = FIELDS.iter().map(|field| gossip::Input::Serve {
-        endpoint: name(&[field.prefix, &suffix]),
-        upstreams: (field.write)(advertisement),
-    });
-    inputs.collect()
+    let entry = |field: &Field| (name(&[field.prefix, &suffix]), (field.write)(advertisement));
+    FIELDS.iter().map(entry).collect()
 }
 
 /// Reads an advertisement from a node's directory. A node that has left or died has no directory.
@@ -235,11 +231,8 @@ mod tests {
     }
 
     fn ops(entry: &DirectoryEntry) -> Vec<Op> {
-        let ops = entry.clone().encode().into_iter().map(|input| {
-            let gossip::Input::Serve { endpoint, upstreams } = input else { unreachable!() };
-            Op { endpoint, weight: weight_of(upstreams) }
-        });
-        ops.collect()
+        let entries = entry.clone().encode().into_iter();
+        entries.map(|(endpoint, count)| Op { endpoint, weight: weight_of(count) }).collect()
     }
 
     fn entry(key: &str, change: impl FnOnce(&mut Advertisement)) -> DirectoryEntry {
