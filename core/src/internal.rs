@@ -197,7 +197,7 @@ pub mod server {
     pub use crate::node::message::{
         CallId, EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
     };
-    pub use crate::node::model::directory_entry::DirectoryEntry;
+    pub use crate::node::model::directory_entry::{DirectoryDecoder, DirectoryEntry};
     pub use crate::node::model::snapshot::Snapshot;
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;

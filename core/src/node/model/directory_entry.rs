@@ -5,7 +5,7 @@
 
 mod advertisements;
 
-pub(in crate::node) use advertisements::DirectoryDecoder;
+pub use advertisements::DirectoryDecoder;
 
 use super::last_members::DiskId;
 use crate::basics::prelude::*;

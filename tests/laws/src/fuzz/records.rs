@@ -1,9 +1,10 @@
 //! Fuzzes the codec of replicated records.
 
-use pico_core::gossip::directory::Op;
+use pico_core::gossip::directory::{Op, Replica, RingLimits};
+use pico_core::id::InstanceId;
 use pico_core::internal::records::{Page, Push, Record, Request, WriteLockRequest};
-use pico_core::internal::server::DirectoryEntry;
-use pico_core::routing::EndpointId;
+use pico_core::internal::server::{DirectoryDecoder, DirectoryEntry};
+use pico_core::routing::{EndpointId, Peers};
 
 /// Checks that each message has only one encoding, on which the digest of the records depends.
 pub(super) fn packets(data: &[u8]) {
@@ -26,11 +27,29 @@ pub(super) fn packets(data: &[u8]) {
         }
         assert_eq!(encoded, data);
     }
-    let decode = |endpoint, weight| DirectoryEntry::decode(Op { endpoint, weight });
-    if let Some(entry) = EndpointId::parse(data).ok().and_then(|name| decode(name, 1)) {
-        let Some((endpoint, 1)) = entry.clone().encode().pop() else {
-            panic!("{entry:?} has changed its weight");
-        };
-        assert_eq!(decode(endpoint, 1), Some(entry));
+    if let Ok(name) = EndpointId::parse(data) {
+        check_directory_entry(name);
     }
+}
+
+/// Checks that whatever a name in a directory decodes to is encoded as one equivalent name.
+fn check_directory_entry(name: EndpointId) {
+    let entries = decode_directory(name);
+    let mut encoded: Vec<_> = entries.iter().cloned().flat_map(DirectoryEntry::encode).collect();
+    encoded.retain(|(_, weight)| *weight > 0);
+    assert_eq!(encoded.len(), usize::from(!entries.is_empty()), "{entries:?}");
+    for (name, weight) in encoded {
+        assert_eq!(weight, 1, "{entries:?} has changed its weight");
+        assert_eq!(decode_directory(name), entries);
+    }
+}
+
+/// Decodes a directory that has only this name, with the weight 1.
+fn decode_directory(endpoint: EndpointId) -> Vec<DirectoryEntry> {
+    let mut directory = Replica::new(RingLimits { bytes: 0, ops: 0 });
+    let mut changes = Vec::new();
+    directory.apply(1, [Op { endpoint, weight: 1 }], &mut changes).expect("the log has no gap");
+    let mut decoder = DirectoryDecoder::default();
+    let entries = decoder.decode(InstanceId(1), changes, &Peers::new(), &|_| Some(&directory));
+    entries.into_iter().map(|(_, entry)| entry).collect()
 }

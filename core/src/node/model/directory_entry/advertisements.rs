@@ -56,7 +56,7 @@ const FIELDS: &[Field] = &[
 
 /// Decodes the changes of the other nodes' directories.
 #[derive(Default, Debug)]
-pub(in crate::node) struct DirectoryDecoder {
+pub struct DirectoryDecoder {
     /// The long routing keys by their [`digest`], each with the nodes that have entries for it.
     long_keys: BTreeMap<String, (RouteKey, BTreeSet<InstanceId>)>,
 }
@@ -64,7 +64,7 @@ pub(in crate::node) struct DirectoryDecoder {
 impl DirectoryDecoder {
     /// Decodes a batch of changes that gossip has applied to the directory of `node`. Returns the
     /// changed advertisements, followed by the other entries.
-    pub(in crate::node) fn decode<'a>(
+    pub fn decode<'a>(
         &mut self,
         node: InstanceId,
         changes: Vec<Op>,
