@@ -7,6 +7,7 @@ use pico_core::host::{Action, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::LogEvent;
+use pico_core::routing::Target;
 use pico_core::rpc::StreamEvent;
 use pico_core::{agent, node};
 use pico_laws::laws::Seen;
@@ -37,8 +38,13 @@ pub trait Normalize {
 /// - addresses assigned by the operating system, and connection slots, which depend on when a
 ///   driver frees them.
 pub fn seen<L: Normalize>(steps: &[Step<L>], names: &Names) -> Seen {
-    let mut view =
-        View { names, conns: BTreeMap::new(), counts: BTreeMap::new(), seen: Seen::default() };
+    let mut view = View {
+        names,
+        conns: BTreeMap::new(),
+        counts: BTreeMap::new(),
+        distances: BTreeMap::new(),
+        seen: Seen::default(),
+    };
     for step in steps {
         match step {
             Step::Tick(..) | Step::Polled(None) => {}
@@ -64,6 +70,8 @@ pub struct View<'a> {
     /// Number of connections seen so far for each connection role, used to give connections stable
     /// names.
     counts: BTreeMap<String, usize>,
+    /// The latest distance that each tunnel has reported in each event sequence.
+    distances: BTreeMap<(String, Target), String>,
     seen: Seen,
 }
 
@@ -225,6 +233,9 @@ impl Normalize for node::Message {
                 let lane = view.masked(&format!("{lane} call {call:?}"));
                 view.stream_event(&lane, event);
             }
+            Self::ControlPlane(ToControlPlane::TunnelState(_, target, _)) => {
+                view.tunnel_state(&format!("{lane} ControlPlane"), *target, self);
+            }
             _ if depends_on_time(self) => {}
             Self::ControlPlane(ToControlPlane::WorkerIdle(worker)) => {
                 view.event(&format!("{lane} {worker:?}"), self);
@@ -240,7 +251,8 @@ impl Normalize for node::Message {
     }
 }
 
-/// Returns whether a message is a periodic report or contains a measurement. [`seen`] omits it.
+/// Returns whether a message is a periodic report or can be caused by a measurement. [`seen`] omits
+/// it, except for the states of a tunnel that report something other than a new distance.
 pub const fn depends_on_time(message: &node::Message) -> bool {
     matches!(
         message,
@@ -254,6 +266,18 @@ pub const fn depends_on_time(message: &node::Message) -> bool {
 }
 
 impl View<'_> {
+    /// Records a tunnel's state without the measured distance. Each report changes one field, so a
+    /// report that changes the distance is omitted.
+    fn tunnel_state(&mut self, lane: &str, target: Target, message: &node::Message) {
+        let text = format!("{message:?}");
+        let (before, rest) = text.split_once("AgentDistance(").expect("a state has a distance");
+        let (distance, after) = rest.split_once(')').expect("the parenthesis is closed");
+        let previous = self.distances.insert((lane.to_owned(), target), distance.to_owned());
+        if previous.is_none_or(|previous| previous == distance) {
+            self.event(lane, &format_args!("{before}_{after}"));
+        }
+    }
+
     fn stream_event(&mut self, lane: &str, event: &StreamEvent) {
         match event {
             StreamEvent::Data { bytes, end } => {

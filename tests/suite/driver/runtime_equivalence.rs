@@ -5,7 +5,7 @@ mod exchange;
 
 use exchange::{Recording, Shape, difference, record};
 use pico_core::host::{Action, Fault, Input};
-use pico_core::internal::server::ToWorker;
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::node::Message;
 use pico_core::rpc::StreamEvent;
 use pico_runtime_tokio::Tokio;
@@ -80,6 +80,21 @@ fn recording_comparison_detects_a_missing_step() {
         }
         assert!(found > 100, "{found} steps were tried");
     }
+}
+
+#[test]
+fn recording_comparison_detects_missing_tunnel_states() {
+    let Recording { workers, names, .. } = record::<Tokio, Tokio>(Shape::Together, 1);
+    let mut is_detected = false;
+    for mut steps in workers {
+        let whole = seen(&steps, &names);
+        steps.retain(|step| {
+            let Step::Polled(Some(Action::Letter { letter, .. })) = step else { return true };
+            !matches!(letter, Message::ControlPlane(ToControlPlane::TunnelState(..)))
+        });
+        is_detected |= whole.difference("whole", &seen(&steps, &names), "less").is_some();
+    }
+    assert!(is_detected);
 }
 
 #[test]
