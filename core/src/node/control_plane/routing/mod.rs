@@ -311,6 +311,10 @@ impl Routing {
     }
 
     pub(super) fn poll(&mut self) -> Option<Action> {
+        if self.actions.is_empty() {
+            // A snapshot of another node's directory queues an action for each of its endpoints.
+            self.actions.shrink_to(ACTIONS_CAPACITY_MAX);
+        }
         self.actions.pop_front()
     }
 
@@ -536,6 +540,8 @@ impl Routing {
     }
 }
 
+/// The capacity that the empty queue of actions keeps.
+const ACTIONS_CAPACITY_MAX: usize = 256;
 /// The maximum number of an endpoint's tunnels that one silence causes to be tested.
 const PROBED_MAX: usize = 64;
 /// Minimum interval between two rounds of moving agents away from an overloaded worker. Each move
