@@ -37,6 +37,8 @@ pub(super) struct Precedence {
 struct Tunnel {
     key: RouteKey,
     state: TunnelState,
+    /// Whether the first state had access terms. A withdrawn declaration does not end the reports.
+    has_access_terms: bool,
     /// The latest report about the tunnel's endpoint.
     report: Option<AccessReport>,
 }
@@ -93,7 +95,9 @@ impl Precedence {
         if let Some(tunnel) = self.tunnels.get_mut(&target) {
             return Some(core::mem::replace(&mut tunnel.state, *state));
         }
-        self.tunnels.insert(target, Tunnel { key: key.clone(), state: *state, report: None });
+        let has_access_terms = state.has_access_terms();
+        let tunnel = Tunnel { key: key.clone(), state: *state, has_access_terms, report: None };
+        self.tunnels.insert(target, tunnel);
         None
     }
 
@@ -186,7 +190,7 @@ impl Precedence {
             }
             let Target::Tunnel { worker, conn } = target else { continue };
             let Some(tunnel) = self.tunnels.get_mut(&target) else { continue };
-            if !tunnel.state.has_access_terms() {
+            if !tunnel.has_access_terms {
                 continue;
             }
             let before = tunnel.report.replace(report.clone());
@@ -316,7 +320,8 @@ impl Precedence {
 
     /// Returns the state of a tunnel whose agent takes part in precedence and access reports.
     fn terms(&self, target: Target) -> Option<&TunnelState> {
-        self.state(target).filter(|state| state.has_access_terms())
+        let tunnel = self.tunnels.get(&target)?;
+        tunnel.has_access_terms.then_some(&tunnel.state)
     }
 
     fn machine(&self, target: Target) -> Option<u64> {
