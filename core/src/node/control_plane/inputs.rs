@@ -36,7 +36,7 @@ impl ControlPlane {
             }
             ToControlPlane::TunnelState(key, target, state) => {
                 self.update_routing(|routing, cx| {
-                    routing.on_tunnel_state(cx, &key, target, &state)
+                    routing.on_tunnel_state(cx, &key, target, &state);
                 });
             }
             ToControlPlane::LinkSilence { node, is_silent } => {
