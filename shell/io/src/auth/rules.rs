@@ -363,6 +363,12 @@ mod tests {
     }
 
     #[test]
+    fn number_and_string_with_the_same_text_are_different_keys() {
+        assert!(parse_rule("match: {1: a, '1': b}", EndpointsRequirement::Optional).is_ok());
+        assert!(parse_rule("match: {1: a, 1: b}", EndpointsRequirement::Optional).is_err());
+    }
+
+    #[test]
     fn patterns_in_which_claim_values_overlap_get_a_warning() {
         for (more, count) in [
             ("endpoints: ['{a}-*', '{a}*', '*_{a}', '{a}-{b}', 'x.{a}{b}', '{a}-x-*']", 6),

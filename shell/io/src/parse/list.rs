@@ -30,9 +30,13 @@ pub(crate) fn parse_rules(
     // Valid lines such as `paths: [/a/*]` would get a hint about quotes.
     match yaml::parse(text, values_max, |_| None) {
         Ok(Node { value: Value::List(items), .. }) => {
+            // Equal names are not always duplicates. Only they are worth a second parse.
+            let has_duplicates = items.iter().any(|item| find_duplicate_key(item).is_some())
+                && yaml::has_duplicate_key(text, values_max);
             for item in items {
-                let result =
-                    rule_fields(&item).and_then(|keys| read(item.position.line, keys, flaws));
+                let fields =
+                    if has_duplicates { unique_fields(&item) } else { expect_mapping(&item) };
+                let result = fields.and_then(|fields| read(item.position.line, fields, flaws));
                 if let Err(TypeError(line, why)) = result {
                     flaws.add(line, why);
                 }
@@ -51,7 +55,7 @@ fn has_only_comments(text: &str) -> bool {
     text.lines().map(str::trim).all(|line| matches!(line, "" | "...") || line.starts_with('#'))
 }
 
-fn rule_fields(rule: &Node) -> Result<&[Field], TypeError> {
+fn unique_fields(rule: &Node) -> Result<&[Field], TypeError> {
     if let Some(Field { name, position, .. }) = find_duplicate_key(rule) {
         let why = format!("duplicate key {name}; if a new rule starts here, add a dash before it");
         return Err(TypeError(position.line, why));

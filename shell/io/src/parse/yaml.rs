@@ -72,6 +72,14 @@ pub(crate) fn parse(
     Err((position, line.and_then(hint).unwrap_or_else(|| errors::describe(&error))))
 }
 
+/// Returns whether a document that [`parse`] accepts has a duplicate key by the rules of YAML, in
+/// which `1` and `"1"` are different keys.
+pub(crate) fn has_duplicate_key(source: &str, values_max: usize) -> bool {
+    let mut options = options(source, values_max);
+    options.duplicate_keys = DuplicateKeyPolicy::Error;
+    serde_saphyr::from_str_with_options::<Node>(source, options).is_err()
+}
+
 /// Returns the parser's options. [`parse`] checks the aliases itself, so the parser's limits on
 /// their number are lifted.
 fn options(source: &str, values: usize) -> Options {
