@@ -4,6 +4,7 @@
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 use pico_io::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
+use pico_io::parse::config_error::ConfigError;
 use pico_io::transport::tls::Profile;
 use std::path::Path;
 
@@ -48,9 +49,6 @@ pub(crate) fn build_profile(
     }
     // Only some commands define `--http2`.
     tls.http2 = matches.try_get_one(HTTP2_ARG).ok().flatten().copied().unwrap_or_default();
-    let refuse = |wrong: Vec<String>| {
-        let lines = wrong.into_iter().map(|why| format!("--tls.{why}"));
-        Refusal(lines.collect::<Vec<_>>().join("\n"))
-    };
+    let refuse = |wrong| Refusal(ConfigError::join(wrong, "--tls.", "\n"));
     Profile::open(&tls, host).map(Some).map_err(refuse)
 }

@@ -27,6 +27,7 @@ pub use token::sign;
 use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::parse::cluster_keys::parse_key_file;
+use crate::parse::config_error::ConfigError;
 use crate::parse::text::{decode, read_rules};
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloadable, read};
@@ -69,7 +70,7 @@ impl AuthPort {
         name: &'static str,
         port: Port,
         files: &Files,
-    ) -> Result<Option<Arc<Self>>, Vec<String>> {
+    ) -> Result<Option<Arc<Self>>, Vec<ConfigError>> {
         let all: Vec<_> = files.keys.iter().chain(&files.rules).cloned().collect();
         if all.is_empty() {
             return Ok(None);
@@ -171,7 +172,7 @@ pub fn explain_token<P: Platform>(
 ) -> Result<Vec<RuleVerdict>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
     let policy = files.load("", EndpointsRequirement::Optional, false, &Mutex::default());
-    let policy = policy.map_err(|wrong| wrong.join("; "))?;
+    let policy = policy.map_err(|wrong| ConfigError::join(wrong, "", "; "))?;
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
         // missing.
@@ -215,7 +216,7 @@ impl Files {
         endpoints: EndpointsRequirement,
         is_reload: bool,
         known: &Mutex<Vec<Weak<KeySource>>>,
-    ) -> Result<Policy, Vec<String>> {
+    ) -> Result<Policy, Vec<ConfigError>> {
         let mut policy = Policy::default();
         let mut wrong = Vec::new();
         // An emptied file withdraws all its keys or rules. At startup, an empty file is an error.
@@ -229,7 +230,7 @@ impl Files {
                     policy.cluster_keys =
                         Some((KeySet::from_cluster_keys(&keys).into(), token::audience(name)));
                 }
-                Err(why) => wrong.push(format!("keys-file: {why}")),
+                Err(why) => wrong.push(ConfigError::new("keys-file", why)),
             }
         }
         if let Some(file) = self.rules.as_ref().filter(is_used) {
@@ -240,7 +241,9 @@ impl Files {
             });
             match rules {
                 Ok(rules) => policy.rules = rules,
-                Err(all) => wrong.extend(all.iter().map(|why| format!("rules-file: {why}"))),
+                Err(all) => {
+                    wrong.extend(all.into_iter().map(|why| ConfigError::new("rules-file", why)))
+                }
             }
             // If loading failed, keep the previous key sources, because the previous policy stays
             // in effect.

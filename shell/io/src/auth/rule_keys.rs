@@ -2,6 +2,7 @@
 
 use super::keys::KeySet;
 use super::source::{KeySource, Keys, Location};
+use crate::parse::config_error::ConfigError;
 use crate::sys::reload::read;
 use crate::transport::tls::ClientTls;
 use serde_json::Value;
@@ -73,5 +74,10 @@ impl RuleKeys {
 }
 
 fn check_tls(tls: &ClientTls) -> Result<(), String> {
-    tls.open().map(drop).map_err(|wrong| wrong.join("; ").replace("root-cas", "keys-ca"))
+    let Err(mut errors) = tls.open() else { return Ok(()) };
+    // This is the only TLS setting of a rule.
+    for error in &mut errors {
+        error.key = "keys-ca".into();
+    }
+    Err(ConfigError::join(errors, "", "; "))
 }

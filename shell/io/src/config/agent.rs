@@ -45,6 +45,7 @@ use crate::driver::process;
 use crate::log::{Level, Logs};
 use crate::parse::address::{parse_service, split_url};
 use crate::parse::channel::{Channel, Token};
+use crate::parse::config_error::ConfigError;
 use crate::parse::{invite, secret};
 use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::stream::DialProfile;
@@ -169,7 +170,7 @@ impl Agent {
         agent.validate(&mut errors);
         agent.tenant_api.clone_from(&layers.tenant_api);
         if runnable && let Err(why) = agent.check_port_credential() {
-            errors.add(format!("{}: {why}", public_ports::KEY));
+            errors.report(public_ports::KEY, why);
         }
         layers.add_locations(&mut errors);
         errors.finish()?;
@@ -215,7 +216,7 @@ impl Agent {
             )));
         }
         if let Some(unused) = self.unused_key_errors(1).pop() {
-            return Err(Refusal(unused));
+            return Err(Refusal(unused.to_string()));
         }
         let mut settings = self.defaults.clone();
         listener.rule = (settings.access.check_link_lifetime())
@@ -225,10 +226,8 @@ impl Agent {
         if !uses_tls && settings.tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
-        self.add_listener(listener, target, &settings).map_err(|wrong| {
-            let lines: Vec<_> = wrong.iter().map(|why| format!("service.tls.{why}")).collect();
-            Refusal(lines.join("\n"))
-        })?;
+        self.add_listener(listener, target, &settings)
+            .map_err(|wrong| Refusal(ConfigError::join(wrong, "service.tls.", "\n")))?;
         self.check_replaced_listeners()?;
         self.apply_route_flags()
     }
@@ -303,17 +302,19 @@ impl Agent {
     fn validate(&mut self, errors: &mut ConfigErrors) {
         if let Some(file) = &self.token_file {
             if self.options.token.is_some() {
-                errors.add(
-                    "connect.token-file: conflicts with connect.token; set only one of them".into(),
+                errors.report(
+                    "connect.token-file",
+                    "conflicts with connect.token; set only one of them",
                 );
             }
             let token = secret::read_token(TOKEN_FILE_KEY, file, invite::TOKEN_TAG);
+            let token = token.map_err(|why| ConfigError::complete(TOKEN_FILE_KEY, why));
             self.set_configured_token(errors.ok_or_record(token));
             self.options.can_refresh_token = true;
         }
         self.select_server_transport(errors);
         if let Err(why) = self.channel().check(self.token_requires_tls) {
-            errors.add(format!("connect.url: {why}"));
+            errors.report("connect.url", why);
         }
         errors.ok_or_record(self.inspector.check_memory_limit());
         errors.ok_or_record(self.options.validate().map_err(|why| why.to_string()));

@@ -2,11 +2,12 @@
 
 use super::key::{Keys, Shape};
 use super::variables::{self, Environment};
+use crate::parse::config_error::ConfigError;
 use crate::parse::yaml::{self, Field, Node, Position, Value};
 use crate::parse::{file_name, text};
 use std::collections::BTreeSet;
+use std::mem;
 use std::path::Path;
-use std::{fmt, mem};
 
 /// The parsed contents of a configuration file.
 #[derive(Default)]
@@ -24,7 +25,7 @@ pub(super) struct Document {
     /// The keys whose value is null, `[]` or `{}`, and whether each belongs to a listener.
     pub(super) blank_keys: Vec<(Position, String, bool)>,
     /// Messages about invisible characters in the file, each with its location.
-    pub(super) invisible_char_warnings: Vec<String>,
+    pub(super) invisible_char_warnings: Vec<ConfigError>,
 }
 
 /// One key and value from a configuration file. A list produces one entry per item.
@@ -48,21 +49,15 @@ pub(super) struct Entry {
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Problem {
     pub(super) position: Position,
-    /// The key whose value has the problem. Empty if the problem is in the file's structure.
-    pub(super) key: String,
-    message: String,
+    /// Its key is empty if the problem is in the file's structure.
+    pub(super) error: ConfigError,
 }
 
 impl Problem {
     pub(super) fn new(position: Position, key: &str, message: impl Into<String>) -> Self {
-        Self { position, key: key.into(), message: message.into() }
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let separator = if self.key.is_empty() { "" } else { ": " };
-        write!(f, "{}{separator}{}", self.key, self.message)
+        let message: String = message.into();
+        let error = if key.is_empty() { message.into() } else { ConfigError::new(key, message) };
+        Self { position, error }
     }
 }
 
@@ -74,7 +69,9 @@ impl<S> Keys<S> {
         let source =
             text::read_cached(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
         let mut messages: Vec<_> = yaml::find_invisible_chars(&source)
-            .map(|(line, column, why)| format!("{shown}:{line}:{column}: {why}"))
+            .map(|(line, column, why)| {
+                ConfigError::from(why).at(format!("{shown}:{line}:{column}"))
+            })
             .collect();
         let env = |name: &str| Some(text::trim_value(&std::env::var(name).ok()?).to_owned());
         let takes_mappings =
@@ -82,8 +79,8 @@ impl<S> Keys<S> {
         match Document::parse(&source, &env, &takes_mappings) {
             Ok(document) => Ok(Document { invisible_char_warnings: messages, ..document }),
             Err((at, why)) => {
-                messages.push(format!("{shown}:{at}: {why}"));
-                Err(messages.join("\n"))
+                messages.push(ConfigError::from(why).at(format!("{shown}:{at}")));
+                Err(ConfigError::join(messages, "", "\n"))
             }
         }
     }
@@ -158,7 +155,7 @@ impl Reader<'_> {
             }
             _ if is_headers_key(name) => self.read_headers(name, key, node),
             Value::Map(_) if (self.takes_mappings)(name) => {
-                self.report(node.position, name, "expected a list, with a dash before each item");
+                self.report(node.position, name, "expected a list, with a dash before each port");
             }
             Value::Map(_) if is_routes => self.report(node.position, name, NOT_A_LIST_OF_ROUTES),
             Value::Map(fields) => self.read_map(name, fields),
@@ -383,7 +380,10 @@ mod tests {
         assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");
         let forgotten = parse("a.auth.keys-file: ${EMPTY}").unwrap().errors;
         assert!(
-            forgotten[0].message.contains("EMPTY is empty; set it, or write ${EMPTY:} to allow")
+            forgotten[0]
+                .error
+                .to_string()
+                .contains("EMPTY is empty; set it, or write ${EMPTY:} to allow")
         );
     }
 
@@ -392,7 +392,10 @@ mod tests {
         let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
              {paths: []}\nd: {f: 3}\n";
         let document = parse(source).unwrap();
-        let message = document.errors.iter().map(|error| format!("{}: {error}", error.position));
+        let message = document
+            .errors
+            .iter()
+            .map(|Problem { position, error }| format!("{position}: {error}"));
         let expected = [
             "2:4: a: the environment variable NONE is not set; set it, or write ${NONE:default}",
             "3:13: expected a listener with the keys endpoint and addr",

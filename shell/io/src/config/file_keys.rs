@@ -23,15 +23,15 @@ impl<S: Default> Keys<S> {
         let document = self.read_document(path).map_err(Refusal)?;
         let mut file = FileKeys::default();
         let mut errors = Vec::new();
-        for error in document.errors {
-            let name = error.key.as_str();
+        for problem in document.errors {
+            let name = problem.error.key.as_str();
             let is_wanted = |name: &str| is_wanted(name) && name != HEALTH_CHECK_KEY;
             if self.find(name).is_some() && !is_wanted(name) {
                 file.other_keys.insert(name.into());
             } else if self.is_in_listener(name) && !is_wanted(&format!("service.{name}")) {
                 file.other_keys.insert(format!("{LISTENERS_KEY}.{name}"));
             } else {
-                errors.push(error);
+                errors.push(problem);
             }
         }
         for entry in &document.entries {
@@ -72,8 +72,8 @@ impl<S: Default> Keys<S> {
         }
         errors.sort();
         let mut all = ConfigErrors::default();
-        for error in errors {
-            all.add(format!("{}:{}: {error}", path.display(), error.position));
+        for Problem { position, error } in errors {
+            all.add(error.at(format!("{}:{position}", path.display())));
         }
         all.finish().map(|()| file)
     }

@@ -11,6 +11,7 @@ use super::{ConfigErrors, ProfileInUse, Refusal, SavedLogin, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_url};
 use crate::parse::channel::{Channel, Token};
+use crate::parse::config_error::ConfigError;
 use crate::parse::{invite, secret};
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::stream::{ConnectRequest, DialProfile};
@@ -89,7 +90,7 @@ impl Forward {
         errors.ok_or_record_all("tls.", forward.select_transport(&layers.supplied_tls));
         let requires_tls = forward.token_requires_tls || layers.profile_token_requires_tls;
         if let Err(why) = forward.channel().check(requires_tls) {
-            errors.add(format!("url: {why}"));
+            errors.report("url", why);
         }
         // TLS variables may be meant for other commands, but a flag or a key in the file is not.
         let mut settings = KEYS.effective_settings(&layers);
@@ -99,7 +100,7 @@ impl Forward {
         for Setting { key, .. } in settings.iter().filter(is_explicit) {
             let for_proxy = matches!(&forward.proxy, ProxyChoice::Via(proxy, _) if proxy.tls);
             if !(forward.secure || for_proxy && key == "tls.root-cas") {
-                errors.add(format!("{key}: url must start with https:// to use TLS options"));
+                errors.report(key, "url must start with https:// to use TLS options");
             }
         }
         layers.add_locations(&mut errors);
@@ -152,23 +153,30 @@ impl Forward {
         self.token = token.map(|token| token.text);
     }
 
-    fn read_token(&mut self) -> Result<(), String> {
+    fn read_token(&mut self) -> Result<(), ConfigError> {
         if let Some(file) = &self.token_file {
             if self.token.is_some() {
-                return Err("token-file: conflicts with token; set only one of them".into());
+                return Err(ConfigError::new(
+                    "token-file",
+                    "conflicts with token; set only one of them",
+                ));
             }
-            let token = secret::read_token("token-file", file, invite::TOKEN_TAG)?;
+            let token = secret::read_token("token-file", file, invite::TOKEN_TAG)
+                .map_err(|why| ConfigError::complete("token-file", why))?;
             self.set_token(Some(token));
         }
         if self.token.as_ref().is_some_and(|token| !valid_target(token.as_bytes())) {
             let key = if self.token_file.is_some() { "token-file" } else { "token" };
-            return Err(format!("{key}: expected only visible ASCII characters, without spaces"));
+            return Err(ConfigError::new(
+                key,
+                "expected only visible ASCII characters, without spaces",
+            ));
         }
         Ok(())
     }
 
     /// Selects the HTTP proxy and loads the TLS files.
-    fn select_transport(&mut self, supplied: &SuppliedTls) -> Result<(), Vec<String>> {
+    fn select_transport(&mut self, supplied: &SuppliedTls) -> Result<(), Vec<ConfigError>> {
         let Server { host, port, .. } = &self.server;
         self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::env_var);
         let open = || Profile::open_with(&self.tls, host, supplied);

@@ -240,7 +240,7 @@ impl<S> Keys<S> {
     }
 
     /// Iterates over the names of all keys.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + Clone {
         self.iter().map(|key| key.name)
     }
 

@@ -8,7 +8,8 @@ use super::key::{InputFiles, Key, Keys};
 use super::listener_item::ListenerItem;
 use super::profile::adopt_invite_cas;
 use super::{ConfigErrors, ProfileInUse, ProfileSelection, Refusal, UNAVAILABLE_MESSAGE};
-use crate::parse::suggest::{has_segment_prefix, unknown_key_error};
+use crate::parse::config_error::ConfigError;
+use crate::parse::suggest::{has_segment_prefix, suggest_key, unknown_key_error};
 use crate::parse::yaml;
 use crate::transport::tls::SuppliedTls;
 use std::collections::BTreeMap;
@@ -127,7 +128,7 @@ pub(super) struct Layers {
     /// Warnings other than those about `ignored_guards` and `invisible_char_warnings`.
     pub(super) other_warnings: Vec<String>,
     /// Messages about invisible characters in the file.
-    invisible_char_warnings: Vec<String>,
+    invisible_char_warnings: Vec<ConfigError>,
 }
 
 /// A restriction that has no effect, because its value is empty or its variable is misspelled. That
@@ -164,34 +165,34 @@ impl Layers {
     /// Returns warnings about a configuration that has no errors.
     pub(super) fn warnings(&self) -> Vec<String> {
         let ignored = self.ignored_guards.iter().map(|guard| &guard.message);
-        ignored.chain(&self.other_warnings).chain(&self.invisible_char_warnings).cloned().collect()
+        let invisible = self.invisible_char_warnings.iter().map(ConfigError::to_string);
+        ignored.chain(&self.other_warnings).cloned().chain(invisible).collect()
     }
 
-    /// Adds the file location (`file:line:column`) to each error that starts with the name of a
-    /// key. If the error is about a TLS key that is missing from the file, uses the location of
-    /// another TLS key of the same port. Invisible characters are the likely cause of any error, so
-    /// they are reported first.
+    /// Adds the location of its key to each error that has none. Invisible characters are the likely
+    /// cause of any error, so they are reported first.
     pub(super) fn add_locations(&self, errors: &mut ConfigErrors) {
         for error in &mut errors.0 {
-            let key = error.split([':', ' ']).next().unwrap_or_default();
-            let near = key.split_once(".tls").and_then(|(port, _)| {
-                let near = format!("{port}.tls");
-                self.assignments
-                    .iter()
-                    .find(|(key, _)| has_segment_prefix(key, &near, '.'))
-                    .map(|(_, given)| given)
-            });
-            let Some(given) = self.assignments.get(key).or(near) else { continue };
-            let texts = given.values.iter().zip(&given.locations);
-            let location =
-                texts.filter(|(text, _)| error.contains(*text)).map(|(_, location)| location);
-            if let Some(location) = location.chain(&given.locations).next() {
-                *error = format!("{location}: {error}");
+            if error.location.is_none() {
+                error.location = self.locate(error).cloned();
             }
         }
         if !errors.0.is_empty() {
             errors.0.splice(..0, self.invisible_char_warnings.iter().cloned());
         }
+    }
+
+    fn locate(&self, error: &ConfigError) -> Option<&String> {
+        let given = self.assignments.get(error.key.as_str()).or_else(|| {
+            // A missing TLS key is reported at another TLS key of the same port.
+            let (port, _) = error.key.split_once(".tls")?;
+            let section = format!("{port}.tls");
+            let mut all = self.assignments.iter();
+            Some(all.find(|(key, _)| has_segment_prefix(key, &section, '.'))?.1)
+        })?;
+        let index =
+            given.values.iter().position(|text| error.value.as_deref() == Some(text.trim()));
+        given.locations.get(index.unwrap_or(0))
     }
 }
 
@@ -247,7 +248,9 @@ impl<S> Keys<S> {
                 } else {
                     key.precheck_value(text, sources.files).and_then(|()| key.set(settings, text))
                 };
-                errors.ok_or_record(applied.map_err(|why| format!("{}: {why}", given.source)));
+                if let Err(why) = applied {
+                    errors.add(ConfigError::complete(key.name, format!("{}: {why}", given.source)));
+                }
             }
             layers.assignments.insert(key.name, given);
         }
@@ -349,7 +352,9 @@ impl<S> Keys<S> {
             }
             let name = entry.name.as_str();
             let Some(key) = self.find(name) else {
-                wrong.push(Problem::new(entry.key_position, "", self.unknown_key_error(name)));
+                let mut error = ConfigError::complete(name, self.unknown_key_error(name));
+                error.related_key = suggest_key(name, self.names());
+                wrong.push(Problem { position: entry.key_position, error });
                 continue;
             };
             key.expand_home(&mut entry.text);
@@ -394,13 +399,13 @@ impl<S> Keys<S> {
                 layers.empty_settings.push(EmptySetting { name, source: location(at) });
             }
         }
-        for warning in document.empty_variable_warnings {
-            let message = format!("{}: {warning}", location(warning.position));
-            layers.ignored_guards.push(IgnoredGuard { key: warning.key, message });
+        for Problem { position, error } in document.empty_variable_warnings {
+            let message = format!("{}: {error}", location(position));
+            layers.ignored_guards.push(IgnoredGuard { key: error.key, message });
         }
         sort_by_position(&mut wrong);
-        for error in wrong {
-            errors.add(format!("{}: {error}", location(error.position)));
+        for Problem { position, error } in wrong {
+            errors.add(error.at(location(position)));
         }
         layers.listeners_location = document.listeners_position.map(|at| format!("{path}:{at}"));
         if let Some(at) = document.listeners_position

@@ -75,6 +75,7 @@ pub use server::KEYS as SERVER_KEYS;
 pub use tls::CLIENT_TLS_KEYS;
 pub use users::parse_user_line;
 
+use crate::parse::config_error::ConfigError;
 use crate::parse::{invite, yaml};
 use std::collections::BTreeSet;
 
@@ -86,40 +87,58 @@ pub struct Refusal(pub String);
 
 /// Collects configuration errors so that they can all be reported at once.
 #[derive(Default, Debug)]
-struct ConfigErrors(Vec<String>);
+struct ConfigErrors(Vec<ConfigError>);
 
 impl ConfigErrors {
     /// Records an error.
-    fn add(&mut self, error: String) {
+    fn add(&mut self, error: impl Into<ConfigError>) {
         if self.0.len() < yaml::ERRORS_MAX {
-            self.0.push(error);
+            self.0.push(error.into());
         }
+    }
+
+    /// Records an error in the value of `key`.
+    fn report(&mut self, key: &str, cause: impl Into<String>) {
+        self.add(ConfigError::new(key, cause));
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.
-    fn ok_or_record<T>(&mut self, result: Result<T, String>) -> Option<T> {
+    fn ok_or_record<T>(&mut self, result: Result<T, impl Into<ConfigError>>) -> Option<T> {
         result.map_err(|error| self.add(error)).ok()
     }
 
-    /// Like [`Self::ok_or_record`], for a result with several errors. Each error gets the prefix.
-    fn ok_or_record_all<T>(&mut self, prefix: &str, result: Result<T, Vec<String>>) -> Option<T> {
-        result.map_err(|all| self.0.extend(all.iter().map(|why| format!("{prefix}{why}")))).ok()
+    /// Like [`Self::ok_or_record`], for several errors whose keys are relative to `section`.
+    fn ok_or_record_all<T>(
+        &mut self,
+        section: &str,
+        result: Result<T, Vec<ConfigError>>,
+    ) -> Option<T> {
+        let in_section = |error: ConfigError| error.in_section(section);
+        result.map_err(|all| self.0.extend(all.into_iter().map(in_section))).ok()
     }
 
-    /// Returns whether any recorded error mentions `key`, which may be a key name or a prefix.
-    fn mentions(&self, key: &str) -> bool {
-        self.0.iter().any(|error| error.contains(key))
+    /// Returns whether a recorded error concerns a key that starts with `prefix`.
+    fn concerns(&self, prefix: &str) -> bool {
+        self.0.iter().any(|error| {
+            error.key.starts_with(prefix)
+                || error.related_key.is_some_and(|key| key.starts_with(prefix))
+        })
     }
 
     /// Returns all recorded errors without repetitions, or `Ok` if there are none.
-    fn finish(mut self) -> Result<(), Refusal> {
+    fn finish(self) -> Result<(), Refusal> {
+        if self.0.is_empty() { Ok(()) } else { Err(Refusal::from_errors(&self.0)) }
+    }
+}
+
+impl Refusal {
+    /// Formats errors, without repetitions and without the invites that they quote.
+    #[doc(hidden)]
+    pub fn from_errors(errors: &[ConfigError]) -> Self {
+        let mut lines: Vec<_> = errors.iter().map(ConfigError::to_string).collect();
         let mut seen = BTreeSet::new();
-        self.0.retain(|error| seen.insert(error.clone()));
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(Refusal(invite::redact(&self.0.join("\n")).into()))
-        }
+        lines.retain(|line| seen.insert(line.clone()));
+        Self(invite::redact(&lines.join("\n")).into())
     }
 }
 

@@ -32,6 +32,7 @@ use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
 use crate::login::Provider;
 use crate::parse::cluster_keys::keyring;
+use crate::parse::config_error::ConfigError;
 use crate::state::{RevocationsFile, default_dir};
 use crate::sys::reload::Reloadable;
 use crate::transport::stream::preface::ProxyProtocol;
@@ -145,6 +146,13 @@ impl Server {
     ///
     /// If `reject_expired` is set, expired certificates are errors. Otherwise the node serves them.
     pub fn load(sources: Sources, reject_expired: bool) -> Result<(Self, Vec<Setting>), Refusal> {
+        Self::load_or_list_errors(sources, reject_expired).map_err(|all| Refusal::from_errors(&all))
+    }
+
+    pub(super) fn load_or_list_errors(
+        sources: Sources,
+        reject_expired: bool,
+    ) -> Result<(Self, Vec<Setting>), Vec<ConfigError>> {
         let mut server = Self::default();
         let mut errors = ConfigErrors::default();
         server.ca_file = sources.path().map(|file| Path::new(file).with_file_name(CA_FILE_NAME));
@@ -158,7 +166,9 @@ impl Server {
         for guard in &layers.ignored_guards {
             errors.add(guard.message.clone());
         }
-        errors.finish()?;
+        if !errors.0.is_empty() {
+            return Err(errors.0);
+        }
         server.restrict_agents(layers.is_given("upstream.bind-addr"));
         server.value_warnings = layers.warnings();
         if layers.is_given(SECURITY_LEVEL_KEY) && !server.node.has_level_three_rules {
@@ -233,7 +243,8 @@ impl Server {
     fn validate(&mut self, broken_lists: BrokenLists, errors: &mut ConfigErrors) {
         let keys = mem::take(&mut self.keys);
         if let Some(file) = &self.keys_file {
-            self.cluster_keys = errors.ok_or_record(cluster_keys::open(keys, file)).map(Arc::new);
+            self.cluster_keys =
+                errors.ok_or_record_all("", cluster_keys::open(keys, file)).map(Arc::new);
             self.keyring = self.cluster_keys.as_ref().map(|keys| keys.get()).unwrap_or_default();
         } else {
             self.keyring = errors.ok_or_record(keyring(keys)).unwrap_or_default();
@@ -243,21 +254,22 @@ impl Server {
         if !loopback
             && self.keyring.is_empty()
             && !self.insecure
-            && !errors.mentions("cluster.keys")
+            && !errors.concerns("cluster.keys")
         {
-            errors.add(format!(
-                "gossip.bind-addr: {} is not a loopback address, and traffic between nodes is \
-                 unencrypted without cluster.keys; set a key (see pico keygen), bind to \
-                 loopback, or set cluster.insecure to true on a private network",
+            let why = format!(
+                "{} is not a loopback address, and traffic between nodes is unencrypted without \
+                 cluster.keys; set a key (see pico keygen), bind to loopback, or set \
+                 cluster.insecure to true on a private network",
                 self.gossip
-            ));
+            );
+            errors.add(ConfigError::new("gossip.bind-addr", why).with_related_key("cluster.keys"));
         }
         self.tls.proxy.http2 = self.node.http2;
         self.check_acme(errors);
         self.tls_ports = self.tls.open(self.acme.as_ref(), errors);
         self.auth_ports = self.auth.open(errors);
         if let Some(read) = self.revocations_file.take().map(RevocationsFile::read) {
-            let read = read.map_err(|why| format!("cluster.revocations-file: {why}"));
+            let read = read.map_err(|why| ConfigError::new("cluster.revocations-file", why));
             self.revocations = errors.ok_or_record(read);
         }
         self.node.token_ports = self.auth_ports.iter().map(|port| port.port()).collect();
@@ -265,24 +277,31 @@ impl Server {
         for quota in [Quota::TokenRequests, Quota::TokenTunnels, Quota::TokenEndpoints] {
             let port = if quota == Quota::TokenRequests { Port::Proxy } else { Port::Upstream };
             if self.node.quotas.get(quota).is_some() && !self.node.token_ports.contains(&port) {
-                let name = if port == Port::Proxy { "proxy" } else { "upstream" };
-                errors.add(format!(
-                    "{}: a per-token limit requires token authentication; set \
-                     {name}.auth.keys-file or {name}.auth.rules-file",
-                    quota.key()
-                ));
+                let (keys, rules) = if port == Port::Proxy {
+                    ("proxy.auth.keys-file", "proxy.auth.rules-file")
+                } else {
+                    ("upstream.auth.keys-file", "upstream.auth.rules-file")
+                };
+                let why = format!(
+                    "a per-token limit requires token authentication; set {keys} or {rules}"
+                );
+                errors.add(ConfigError::new(quota.key(), why).with_related_key(keys));
             }
         }
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.token_ports.contains(&Port::Proxy);
-            let opened = EndpointsFile::open(file, requires_tokens, broken_lists);
-            self.endpoints = errors.ok_or_record_all("proxy.endpoints-file: ", opened);
-            if let Some(file) = &self.endpoints {
-                self.node.rules = Arc::new(self.node.adapt_rules(&file.rules()));
+            match EndpointsFile::open(file, requires_tokens, broken_lists) {
+                Ok(file) => {
+                    self.node.rules = Arc::new(self.node.adapt_rules(&file.rules()));
+                    self.endpoints = Some(file);
+                }
+                Err(all) => {
+                    all.into_iter().for_each(|why| errors.report("proxy.endpoints-file", why));
+                }
             }
         }
-        if self.node.requires_state && self.state_dir.is_none() && !errors.mentions("state-dir") {
-            errors.add("require-state: state-dir is missing".into());
+        if self.node.requires_state && self.state_dir.is_none() && !errors.concerns("state-dir") {
+            errors.report("require-state", "state-dir is missing");
         }
         self.open_error_page(errors);
         self.open_trusted_proxies(errors);
@@ -298,14 +317,14 @@ impl Server {
         self.node.proxy_requires_certificate = bypasses::requires_certificate(&self.tls.proxy);
         if self.node.forward_client_cert && self.tls.proxy.client_ca.is_none() {
             let why = "client certificates are not enabled; set proxy.tls.client-ca";
-            errors.add(format!("proxy.tls.forward-client-cert: {why}"));
+            errors.report("proxy.tls.forward-client-cert", why);
         }
         let https = self.tls_ports.iter().any(|port| port.port() == Port::Proxy);
-        if self.redirect.is_some() && !https && !errors.mentions("proxy.tls.") {
-            errors.add(
-                "proxy.redirect-addr: proxy.tls.cert is missing; redirecting to HTTPS requires a \
-                 certificate on the proxy port, from a file or from acme.domains"
-                    .into(),
+        if self.redirect.is_some() && !https && !errors.concerns("proxy.tls.") {
+            errors.report(
+                "proxy.redirect-addr",
+                "proxy.tls.cert is missing; redirecting to HTTPS requires a \
+                 certificate on the proxy port, from a file or from acme.domains",
             );
         }
         self.check_agent_certificates(errors);
@@ -316,11 +335,9 @@ impl Server {
         self.history.check_webhook(errors);
         self.node.history = self.history.options();
         if self.node.drain_delay > self.node.grace_period {
-            errors.add(
-                "drain-delay must not be longer than grace-period; lower drain-delay or raise \
-                 grace-period"
-                    .into(),
-            );
+            let why =
+                "must not be longer than grace-period; lower drain-delay or raise grace-period";
+            errors.add(ConfigError::sentence("drain-delay", why));
         }
         self.node.log_requests = self.logs.levels.of(Part::Request) >= Level::Info;
     }

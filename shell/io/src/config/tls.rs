@@ -2,6 +2,7 @@
 
 use super::key::{Keys, key};
 use super::{Acme, ConfigErrors, tls};
+use crate::parse::config_error::ConfigError;
 use crate::parse::suggest::parse_keyword;
 use crate::sys::clock::Clock;
 use crate::transport::tls::{ClientAuth, ClientTls, Files, TlsPort};
@@ -37,7 +38,7 @@ impl Tls {
         for (name, _, files) in self.ports() {
             for file in files.expired(now) {
                 let why = "the certificate has expired; renew it";
-                errors.add(format!("{name}.tls.cert: {}: {why}", file.display()));
+                errors.add(ConfigError::in_file(&format!("{name}.tls.cert"), file, why));
             }
         }
     }

@@ -11,6 +11,7 @@ pub use url::Url;
 
 use crate::driver::resolver::resolve_blocking;
 use crate::parse::address::format_host_port;
+use crate::parse::config_error::ConfigError;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
@@ -214,10 +215,11 @@ impl Client {
 
     fn tls_profile(&mut self, tls: &ClientTls, host: &str) -> Result<Profile, Error> {
         if let Some(config) = self.tls_configs.get(tls).cloned() {
-            return Ok(Profile { config, name: tls.name(host).map_err(Error::Tls)? });
+            let name = tls.name(host).map_err(|why| Error::Tls(why.to_string()))?;
+            return Ok(Profile { config, name });
         }
         let profile = Profile::open_with(tls, host, &self.supplied_tls)
-            .map_err(|errors| Error::Tls(errors.join("; ")))?;
+            .map_err(|errors| Error::Tls(ConfigError::join(errors, "", "; ")))?;
         self.tls_configs.insert(tls.clone(), Arc::clone(&profile.config));
         Ok(profile)
     }

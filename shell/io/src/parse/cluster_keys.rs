@@ -3,6 +3,7 @@
 
 use super::secret;
 use super::text::invisible_char_name;
+use crate::parse::config_error::ConfigError;
 use pico_core::gossip::{KEYS_MAX, Key, Keyring};
 use std::path::Path;
 
@@ -49,9 +50,10 @@ pub(crate) fn parse_key_file(file: &Path, text: &str) -> Result<Vec<Key>, String
 }
 
 /// Builds the cluster's key ring. Fails if there are too many keys.
-pub(crate) fn keyring(keys: Vec<Key>) -> Result<Keyring, String> {
+pub(crate) fn keyring(keys: Vec<Key>) -> Result<Keyring, ConfigError> {
     if keys.len() > KEYS_MAX {
-        return Err(format!("cluster.keys: expected at most {KEYS_MAX} keys; remove unused keys"));
+        let why = format!("expected at most {KEYS_MAX} keys; remove unused keys");
+        return Err(ConfigError::new("cluster.keys", why));
     }
     Ok(keys.into_iter().collect())
 }

@@ -3,6 +3,7 @@
 pub mod address;
 pub mod channel;
 pub mod cluster_keys;
+pub mod config_error;
 pub mod file_name;
 pub mod invite;
 pub(crate) mod list;

@@ -6,9 +6,22 @@ pub(crate) fn unknown_key_error<'a>(
     name: &str,
     known: impl Iterator<Item = &'a str> + Clone,
 ) -> String {
-    let below: Vec<&str> = known.clone().filter(|key| has_segment_prefix(key, name, '.')).collect();
-    if let Some(first) = below.first() {
-        return format!("{name}: expected nested keys, such as {first}");
+    match suggest_key(name, known) {
+        Some(key) if has_segment_prefix(key, name, '.') => {
+            format!("{name}: expected nested keys, such as {key}")
+        }
+        Some(key) => format!("unknown key {name}; did you mean {key}?"),
+        None => format!("unknown key {name}"),
+    }
+}
+
+/// Returns the key that an unknown key probably stands for.
+pub(crate) fn suggest_key<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str> + Clone,
+) -> Option<&'a str> {
+    if let Some(below) = known.clone().find(|key| has_segment_prefix(key, name, '.')) {
+        return Some(below);
     }
     let is_password =
         ["basic-auth", "password", "users"].iter().any(|suffix| name.ends_with(suffix));
@@ -26,10 +39,7 @@ pub(crate) fn unknown_key_error<'a>(
                 || name.starts_with(*key)
                 || words.is_some_and(|(one, other)| strsim::damerau_levenshtein(&one, &other) <= 2))
     };
-    match exact.or_else(|| nearest(name, known.filter(is_related))).or(nested) {
-        Some(key) => format!("unknown key {name}; did you mean {key}?"),
-        None => format!("unknown key {name}"),
-    }
+    exact.or_else(|| nearest(name, known.filter(is_related))).or(nested)
 }
 
 /// Returns the value for the name `text`, in any letter case, or suggests a similar name.

@@ -40,13 +40,15 @@ pub(crate) enum Change {
 
 impl<T: Clone + 'static> Reloadable<T> {
     /// Loads a value from `files` using `make`, or returns all errors found in the files.
-    pub(crate) fn open(
+    pub(crate) fn open<E: fmt::Display>(
         files: Vec<PathBuf>,
-        make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
-    ) -> Result<Self, Vec<String>> {
+        make: impl Fn() -> Result<T, Vec<E>> + Send + Sync + 'static,
+    ) -> Result<Self, Vec<E>> {
         let watch = FileWatch::before_first_load(files);
         let value = RwLock::new(make()?);
-        let state = State { loader: Box::new(make), tightener: None, watch, has_loaded: true };
+        let loader: Loader<T> =
+            Box::new(move || make().map_err(|errors| errors.iter().map(E::to_string).collect()));
+        let state = State { loader, tightener: None, watch, has_loaded: true };
         Ok(Self { value, state: Mutex::new(state) })
     }
 
@@ -55,7 +57,7 @@ impl<T: Clone + 'static> Reloadable<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> T + Send + Sync + 'static,
     ) -> Self {
-        Self::open(files, move || Ok(make())).expect("the loader returns no error")
+        Self::open::<String>(files, move || Ok(make())).expect("the loader returns no error")
     }
 
     /// Loads a value from one file. Errors start with the file's path.
@@ -275,7 +277,7 @@ mod tests {
     fn new_file_in_a_watched_directory_triggers_a_reload() {
         let dir = std::env::temp_dir().join(format!("pico-reloaded-dir-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let reloaded = Reloadable::open(vec![dir.clone()], || Ok(())).unwrap();
+        let reloaded = Reloadable::open::<String>(vec![dir.clone()], || Ok(())).unwrap();
         assert_eq!(reloaded.reload_if_changed(), None);
         fs::write(dir.join("ca.pem"), "new").unwrap();
         assert_eq!(assume_complete(|| reloaded.reload_if_changed()), Some(Change::Applied));

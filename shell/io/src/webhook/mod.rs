@@ -3,6 +3,7 @@
 
 use crate::http_client::{Client, Error, Request, Url};
 use crate::log;
+use crate::parse::config_error::ConfigError;
 use crate::parse::secret::read_secret_line;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
@@ -28,28 +29,28 @@ pub(crate) struct Receiver {
 }
 
 /// Parses `webhook.url`. The error does not repeat the URL, which can contain a secret.
-pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
+pub(crate) fn parse_url(text: &str) -> Result<Url, ConfigError> {
     let has_scheme =
         ["http://", "https://"].iter().any(|scheme| text.to_lowercase().starts_with(scheme));
     Url::parse(text).ok().filter(|_| has_scheme).ok_or_else(|| {
-        "webhook.url: expected an http:// or https:// URL without a username, spaces or \
-         non-ASCII characters"
-            .into()
+        let why = "expected an http:// or https:// URL without a username, spaces or non-ASCII characters";
+ConfigError::new("webhook.url", why)
     })
 }
 
 impl Receiver {
-    /// Checks that the secret and the CAs can be read.
+    /// Checks that the secret and the CAs can be read. The errors' keys are relative to `webhook`.
     pub(crate) fn open(
         url: Url,
         secret_file: PathBuf,
         root_cas: Option<PathBuf>,
-    ) -> Result<Self, String> {
-        read_secret(&secret_file)?;
+    ) -> Result<Self, Vec<ConfigError>> {
+        read_secret(&secret_file).map_err(|why| vec![ConfigError::complete("secret-file", why)])?;
         let tls = ClientTls { root_cas, ..ClientTls::default() };
         if tls.root_cas.is_some() {
-            ReloadedConfig::open(&tls)
-                .map_err(|wrong| format!("webhook.tls.{}", wrong.join("; ")))?;
+            ReloadedConfig::open(&tls).map_err(|wrong| {
+                wrong.into_iter().map(|error| error.in_section("tls.")).collect::<Vec<_>>()
+            })?;
         }
         Ok(Self { url, secret_file, tls })
     }

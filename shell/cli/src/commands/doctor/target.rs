@@ -7,6 +7,7 @@ use clap::ArgMatches;
 use pico_io::auth::token::audience;
 use pico_io::config::{Profile, ProfileSelection, Refusal};
 use pico_io::log;
+use pico_io::parse::config_error::ConfigError;
 use pico_io::run::Failure;
 use pico_io::transport::tls::ClientTls;
 use serde_json::json;
@@ -96,7 +97,7 @@ impl TargetServer {
         [self.tls.cert, self.tls.key] = CLIENT_CERT_ARGS.map(|flag| file(flag).map(Into::into));
         self.tls.root_cas.clone_from(&self.profile.root_cas);
         if self.tls.cert.is_some() || self.tls.key.is_some() {
-            self.tls.open().map_err(|all| Refusal(format!("--tls.{}", all.join("\n--tls."))))?;
+            self.tls.open().map_err(|all| Refusal(ConfigError::join(all, "--tls.", "\n")))?;
         }
         Ok(self)
     }

@@ -177,9 +177,9 @@ fn check_configuration(plan: &Plan, other_files: &[NewFile]) -> Result<(), Refus
         }
         Err(errors) => errors,
     };
-    let message = errors.join("\n");
+    let message = Refusal::from_errors(&errors);
     // The user can install the program after this command, without changing the configuration.
-    if errors.iter().all(|error| error.starts_with(DNS_COMMAND_KEY)) {
+    if errors.iter().all(|error| error.key == DNS_COMMAND_KEY) {
         log::write_stderr(&format!("warning: {message}"));
         return Ok(());
     }

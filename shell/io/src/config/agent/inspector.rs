@@ -3,6 +3,7 @@
 use super::Agent;
 use crate::config::key::{Key, Shape, key};
 use crate::config::value::{flag, parse_size};
+use crate::parse::config_error::ConfigError;
 use pico_core::id::WorkerId;
 use pico_core::internal::capture::CaptureOptions;
 
@@ -40,13 +41,12 @@ impl InspectorSettings {
     }
 
     /// Checks that the memory has room for several whole bodies.
-    pub(super) fn check_memory_limit(&self) -> Result<(), String> {
+    pub(super) fn check_memory_limit(&self) -> Result<(), ConfigError> {
         let least = self.body_bytes.saturating_mul(32).max(MIB);
         if self.memory_bytes < least {
             let least = least.div_ceil(MIB);
-            return Err(format!(
-                "inspector.limit.memory: expected at least {least}MiB for this inspector.limit.body"
-            ));
+            let why = format!("expected at least {least}MiB for this inspector.limit.body");
+            return Err(ConfigError::new("inspector.limit.memory", why));
         }
         Ok(())
     }

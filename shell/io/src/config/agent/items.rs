@@ -12,6 +12,7 @@ use crate::config::layers::Layers;
 use crate::config::listener_item::ListenerItem;
 use crate::config::value::flag;
 use crate::parse::address::parse_service;
+use crate::parse::config_error::ConfigError;
 use crate::parse::yaml::Position;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HealthProbe, HostHeader, ListenerOptions, Service};
@@ -46,7 +47,7 @@ impl Agent {
         let has_https =
             has_https || self.routes().any(|route| route.backend.transport != Transport::Plain);
         if runnable && !has_https && self.defaults.tls != ClientTls::default() {
-            errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
+            errors.report("service.tls", format!("at least one listener's addr {NEEDS_HTTPS}"));
         }
     }
 }
@@ -130,7 +131,7 @@ impl ItemReader<'_> {
         // Without its rule, the listener is added only to report its other errors.
         listener.rule = rule.flatten();
         let added = self.agent.add_listener(listener, target, &settings);
-        added.map_err(|wrong| self.report_tls_errors(item, &wrong)).ok()?;
+        added.map_err(|wrong| self.report_tls_errors(item, wrong)).ok()?;
         has_valid_rule.then_some(settings)
     }
 
@@ -150,7 +151,7 @@ impl ItemReader<'_> {
         let service = Service { host: folder.service().name, port: 0 };
         self.check_duplicate(item, &id, &service, ListenerKind::Folder);
         let added = self.agent.add_listener(listener, Target::Folder(folder), &settings);
-        self.errors.ok_or_record(added.map_err(|why| why.concat()))?;
+        self.errors.ok_or_record(added.map_err(|why| ConfigError::join(why, "", "")))?;
         Some(settings)
     }
 
@@ -253,15 +254,15 @@ impl ItemReader<'_> {
     }
 
     /// Reports each error at the key that has caused it, which is the listener's or the agent's.
-    fn report_tls_errors(&mut self, item: &ListenerItem, wrong: &[String]) {
-        for why in wrong {
-            let key = format!("tls.{}", why.split([':', ' ']).next().unwrap_or_default());
-            let own = item.entries.iter().find(|entry| entry.name == key);
-            if own.is_none() && self.layers.is_given(&format!("service.{key}")) {
-                self.errors.add(format!("service.tls.{why}"));
+    fn report_tls_errors(&mut self, item: &ListenerItem, errors: Vec<ConfigError>) {
+        for error in errors {
+            let error = error.in_section("tls.");
+            let own = item.entries.iter().find(|entry| entry.name == error.key);
+            if own.is_none() && self.layers.is_given(&format!("service.{}", error.key)) {
+                self.errors.add(error.in_section("service."));
             } else {
                 let position = own.map_or(item.position, |entry| entry.value_position);
-                self.errors.add(format!("{}: tls.{why}", item.location(position)));
+                self.errors.add(error.at(item.location(position)));
             }
         }
     }

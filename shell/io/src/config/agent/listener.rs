@@ -6,6 +6,7 @@ use super::links::PrivateLinks;
 use super::public_ports::PortRequest;
 use super::{Agent, Folder, HttpVersion};
 use crate::config::Refusal;
+use crate::parse::config_error::ConfigError;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{BackendOptions, HostHeader, ListenerOptions, TcpOptions};
 use pico_core::internal::agent::{ForwardedHost, HeaderRules, ProxyProtocol};
@@ -114,7 +115,7 @@ impl Agent {
         mut listener: ListenerOptions,
         target: Target,
         settings: &ListenerSettings,
-    ) -> Result<(), Vec<String>> {
+    ) -> Result<(), Vec<ConfigError>> {
         settings.apply_to_listener(&mut listener, &target);
         let tls = matches!(target, Target::Https).then(|| settings.tls.clone());
         let (transport, http2) =

@@ -4,6 +4,7 @@ use super::Agent;
 use super::host_header::sni_name;
 use crate::config::{ConfigErrors, Setting};
 use crate::parse::address::format_host_port;
+use crate::parse::config_error::ConfigError;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
@@ -29,7 +30,7 @@ impl Agent {
         tls: Option<ClientTls>,
         service: &Service,
         host_header: &HostHeader,
-    ) -> Result<(Transport, Transport), Vec<String>> {
+    ) -> Result<(Transport, Transport), Vec<ConfigError>> {
         let Some(tls) = tls else { return Ok((Transport::Plain, Transport::Plain)) };
         // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
         let http1 = self.add_tls_profile(&tls, service, host_header)?;
@@ -42,7 +43,7 @@ impl Agent {
         tls: &ClientTls,
         service: &Service,
         host_header: &HostHeader,
-    ) -> Result<Transport, Vec<String>> {
+    ) -> Result<Transport, Vec<ConfigError>> {
         let dialed = tls.name(&service.host).map_err(|why| vec![why])?;
         let profile = match sni_name(host_header) {
             Some(name) if tls.server_name.is_none() => {
@@ -53,7 +54,7 @@ impl Agent {
         Ok(self.add_dial_profile(DialProfile::Tls(profile)))
     }
 
-    fn build_tls_profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
+    fn build_tls_profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<ConfigError>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
         Ok(Profile { config: self.tls_config(tls, None)?, name })
     }
@@ -63,7 +64,7 @@ impl Agent {
         &self,
         tls: &ClientTls,
         alias: Option<ServerName<'static>>,
-    ) -> Result<Arc<ReloadedConfig>, Vec<String>> {
+    ) -> Result<Arc<ReloadedConfig>, Vec<ConfigError>> {
         // Reuse an identical TLS configuration: many services may share the same settings, and the
         // system's list of root CAs is large.
         let is_same = |config: &ReloadedConfig| {
@@ -117,8 +118,7 @@ impl Agent {
                 Some(Proxy { host: proxy.host, port: proxy.port, wire: transport });
         }
         if !used && self.tls != ClientTls::default() {
-            errors
-                .add("connect.tls: connect.url must start with https:// to use TLS options".into());
+            errors.report("connect.tls", "connect.url must start with https:// to use TLS options");
         }
     }
 }

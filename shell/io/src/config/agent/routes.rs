@@ -8,6 +8,7 @@ use crate::config::document::{Entry, ROUTES_KEY};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::parse_service;
+use crate::parse::config_error::ConfigError;
 pub(super) use draft::UnvalidatedRoute;
 use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
 use pico_core::internal::agent::HeaderRules;
@@ -155,7 +156,7 @@ impl Agent {
         let tls = secure.then(|| settings.tls.clone());
         let transports = self.add_service_transports(tls, &service, &settings.host_header);
         let (transport, http2) =
-            transports.map_err(|wrong| format!("tls.{}", wrong.join("; tls.")))?;
+            transports.map_err(|wrong| ConfigError::join(wrong, "tls.", "; "))?;
         let mut options = RouteOptions::new(prefix.clone(), service);
         options.strip_prefix = draft.strip_prefix == Some(true);
         let backend = &mut options.backend;

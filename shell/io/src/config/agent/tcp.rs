@@ -7,6 +7,7 @@ use super::{Agent, HttpVersion, parse_endpoint_id};
 use crate::config::Refusal;
 use crate::config::layers::Layers;
 use crate::parse::address::{parse_authority, parse_service, parse_unix_service};
+use crate::parse::config_error::ConfigError;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{ListenerOptions, Service, TcpOptions};
 use pico_core::internal::server::{Protocol, RouteKey};
@@ -46,9 +47,9 @@ impl Agent {
         self.check_replaced_listeners()?;
         let mut unused = self.unused_key_errors(1);
         if self.defaults.tls != ClientTls::default() {
-            unused.push(format!("service.tls: {ONLY_HTTP}"));
+            unused.push(ConfigError::new("service.tls", ONLY_HTTP));
         }
-        if unused.is_empty() { Ok(()) } else { Err(Refusal(unused.join("\n"))) }
+        if unused.is_empty() { Ok(()) } else { Err(Refusal::from_errors(&unused)) }
     }
 
     /// Adds a TCP or UDP listener. Fails if it has a restriction that raw data would bypass.
@@ -81,7 +82,7 @@ impl Agent {
             self.warnings.push(format!("{}: {PUBLIC_ONLY_HTTP}", listener.endpoint));
         }
         listener.rule = self.compile_rule(access, &listener.endpoint, None)?;
-        self.add_listener(listener, target, settings).map_err(|why| why.concat())
+        self.add_listener(listener, target, settings).map_err(|why| ConfigError::join(why, "", ""))
     }
 
     pub(crate) fn has_udp_listeners(&self) -> bool {
@@ -89,16 +90,16 @@ impl Agent {
     }
 
     /// Returns an error for each agent-wide key that applies to none of the `total` listeners.
-    pub(super) fn unused_key_errors(&self, total: usize) -> Vec<String> {
+    pub(super) fn unused_key_errors(&self, total: usize) -> Vec<ConfigError> {
         let tcp = self.raw_listeners().filter(|options| !options.udp).count();
         let udp = self.count_udp_listeners();
         let mut errors = Vec::new();
         if self.defaults.proxy_protocol.is_some() && tcp == 0 {
             let why = if udp == 0 { ONLY_TCP } else { NO_PROXY_PROTOCOL_FOR_UDP };
-            errors.push(format!("service.proxy-protocol: {why}"));
+            errors.push(ConfigError::new("service.proxy-protocol", why));
         }
         if total > 0 && tcp + udp == total {
-            errors.extend(self.given_http_keys.iter().map(|key| format!("{key}: {ONLY_HTTP}")));
+            errors.extend(self.given_http_keys.iter().map(|key| ConfigError::new(key, ONLY_HTTP)));
         }
         errors
     }

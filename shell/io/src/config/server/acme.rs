@@ -7,6 +7,7 @@ use crate::config::value::{
 };
 use crate::config::{ConfigErrors, tls};
 use crate::http_client::Url;
+use crate::parse::config_error::ConfigError;
 use crate::parse::secret::read_secret_line;
 use crate::transport::tls::{ClientTls, ManagedCertificates};
 use data_encoding::BASE64URL_NOPAD;
@@ -162,29 +163,30 @@ impl Server {
         let is_managed = self.auth.admin.keys.is_some() || self.auth.admin.rules.is_some();
         let for_rules = keys.accept_terms && (self.endpoints_file.is_some() || is_managed);
         // An invalid name was already reported, and must not cause errors about a missing one.
-        if keys.domains.is_empty() && !for_rules && !errors.mentions("acme.domains") {
+        if keys.domains.is_empty() && !for_rules && !errors.concerns("acme.domains") {
             if let Some(key) = keys.first_set_key() {
-                errors.add(format!(
-                    "{key}: acme.domains is missing; list the names that need certificates, or \
-                     remove this key"
-                ));
+                errors.report(
+                    key,
+                    "acme.domains is missing; list the names that need certificates, or \
+                     remove this key",
+                );
             }
             return;
         }
         let key = if keys.domains.is_empty() { "acme.accept-terms" } else { "acme.domains" };
-        if self.state_dir.is_none() && !errors.mentions("state-dir") {
-            errors.add(format!(
-                "{key}: state-dir is missing; without it, every restart would order new \
-                 certificates and soon reach the CA's rate limits"
-            ));
+        if self.state_dir.is_none() && !errors.concerns("state-dir") {
+            let why = "state-dir is missing; without it, every restart would order new \
+                       certificates and soon reach the CA's rate limits";
+            errors.add(ConfigError::new(key, why).with_related_key("state-dir"));
         }
         let is_clustered =
             !self.node.seeds.is_empty() || !self.gossip.ip().to_canonical().is_loopback();
-        if is_clustered && self.keyring.is_empty() && !errors.mentions("cluster.keys") {
-            errors.add(format!(
-                "{key}: cluster.keys is missing; nodes share certificates and their private keys \
-                 only over encrypted connections (see pico keygen)"
-            ));
+        if is_clustered && self.keyring.is_empty() && !errors.concerns("cluster.keys") {
+            errors.report(
+                key,
+                "cluster.keys is missing; nodes share certificates and their private keys \
+                 only over encrypted connections (see pico keygen)",
+            );
         }
         keys.check_ca(errors);
         keys.check_challenges(self.redirect.is_some(), errors);
@@ -267,23 +269,29 @@ impl RawSettings {
     }
 
     fn check_ca(&self, errors: &mut ConfigErrors) {
-        if !self.accept_terms && !errors.mentions("acme.accept-terms") {
+        if !self.accept_terms && !errors.concerns("acme.accept-terms") {
             let terms = match self.directory {
                 None => {
                     "Let's Encrypt's subscriber agreement (https://letsencrypt.org/repository/)"
                 }
                 Some(_) => "the terms of service of the CA in acme.directory",
             };
-            errors.add(format!(
-                "acme.accept-terms: certificates require your agreement to {terms}; set this key \
+            errors.report(
+                "acme.accept-terms",
+                format!(
+                    "certificates require your agreement to {terms}; set this key \
                  to true if you agree"
-            ));
+                ),
+            );
         }
         match self.directory.as_deref().map(Url::parse) {
             Some(Ok(url)) if !url.to_string().starts_with("https://") => {
-                errors.add(format!("acme.directory: expected an https:// URL like {LETS_ENCRYPT}"));
+                errors.report(
+                    "acme.directory",
+                    format!("expected an https:// URL like {LETS_ENCRYPT}"),
+                );
             }
-            Some(Err(why)) => errors.add(format!("acme.directory: {why}")),
+            Some(Err(why)) => errors.report("acme.directory", why),
             Some(Ok(_)) | None => {}
         }
         if self.root_cas.is_some() {
@@ -298,60 +306,66 @@ impl RawSettings {
         if let Some(program) = program {
             if self.dns_address.is_some() {
                 let why = "acme.dns.bind-addr is also set; remove one of the two";
-                errors.add(format!("acme.dns.command: {why}"));
+                errors.report("acme.dns.command", why);
             }
             // A bare name is searched in `PATH` when the command runs.
             if program.components().count() > 1 && !program.is_file() {
                 let program = program.display();
-                errors.add(format!("acme.dns.command: {program} is not a file; check the path"));
+                errors
+                    .report("acme.dns.command", format!("{program} is not a file; check the path"));
             }
         }
-        if self.dns_address.is_some() || program.is_some() || errors.mentions("acme.dns.") {
+        if self.dns_address.is_some() || program.is_some() || errors.concerns("acme.dns.") {
             return;
         }
         if let Some(name) = self.domains.iter().find(|name| name.starts_with("*.")) {
-            errors.add(format!(
-                "acme.domains: the wildcard {name} requires a DNS challenge; set \
-                 acme.dns.bind-addr (usually :53) or acme.dns.command"
-            ));
-        } else if !has_http && !errors.mentions("proxy.redirect-addr") {
+            let why = format!(
+                "the wildcard {name} requires a DNS challenge; set acme.dns.bind-addr (usually \
+                 :53) or acme.dns.command"
+            );
+            errors.add(ConfigError::new("acme.domains", why).with_value(name));
+        } else if !has_http && !errors.concerns("proxy.redirect-addr") {
             let (key, name) = match self.domains.first() {
                 Some(name) => ("acme.domains", name.as_str()),
                 None => ("acme.accept-terms", "the hosts of endpoint rules"),
             };
-            errors.add(format!(
-                "{key}: the CA cannot validate {name}; set proxy.redirect-addr (usually :80) for \
+            errors.report(
+                key,
+                format!(
+                    "the CA cannot validate {name}; set proxy.redirect-addr (usually :80) for \
                  HTTP challenges, or acme.dns.bind-addr or acme.dns.command for DNS challenges"
-            ));
+                ),
+            );
         }
     }
 
-    fn external_account(&self) -> Result<Option<(String, Secret)>, String> {
+    fn external_account(&self) -> Result<Option<(String, Secret)>, ConfigError> {
         let (key, text) = match (&self.hmac_key, &self.hmac_key_file) {
             (Some(_), Some(_)) => {
                 let why = "acme.eab.hmac-key is also set; remove one of the two";
-                return Err(format!("acme.eab.hmac-key-file: {why}"));
+                return Err(ConfigError::new("acme.eab.hmac-key-file", why));
             }
             (Some(text), None) => ("acme.eab.hmac-key", String::from_utf8_lossy(&text.0).into()),
             (None, Some(file)) => {
                 let key = "acme.eab.hmac-key-file";
-                (key, read_secret_line(key, file)?)
+                (key, read_secret_line(key, file).map_err(|why| ConfigError::complete(key, why))?)
             }
             (None, None) if self.key_id.is_none() => return Ok(None),
             (None, None) => {
                 let why =
                     "the HMAC key is missing; set acme.eab.hmac-key-file or acme.eab.hmac-key";
-                return Err(format!("acme.eab.key-id: {why}"));
+                return Err(ConfigError::new("acme.eab.key-id", why));
             }
         };
-        let missing = || format!("{key}: acme.eab.key-id is missing; the CA provides both values");
+        let missing =
+            || ConfigError::new(key, "acme.eab.key-id is missing; the CA provides both values");
         let id = self.key_id.clone().ok_or_else(missing)?;
         // Some CAs provide the key in standard base64, or with padding.
         let text = text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
         match BASE64URL_NOPAD.decode(text.as_bytes()) {
             Ok(bytes) if !bytes.is_empty() => Ok(Some((id, Secret(bytes)))),
             Ok(_) | Err(_) => {
-                Err(format!("{key}: expected a key in base64url, as the CA provides it"))
+                Err(ConfigError::new(key, "expected a key in base64url, as the CA provides it"))
             }
         }
     }

@@ -18,11 +18,11 @@ impl Server {
             return;
         }
         if !requires_certificate(proxy) {
-            errors.add(
-                "proxy.agents: agents on the proxy port would bypass upstream.tls.client-ca; set \
+            errors.report(
+                "proxy.agents",
+                "agents on the proxy port would bypass upstream.tls.client-ca; set \
                  proxy.agents to false and connect agents to the upstream port, or require \
-                 certificates from all clients with proxy.tls.client-ca"
-                    .into(),
+                 certificates from all clients with proxy.tls.client-ca",
             );
             return;
         }
@@ -33,10 +33,13 @@ impl Server {
             if let Some(required) = required
                 && !applied.as_ref().is_some_and(|applied| is_same_file(required, applied))
             {
-                errors.add(format!(
-                    "proxy.agents: agents on the proxy port would bypass upstream.tls.{key}; set \
+                errors.report(
+                    "proxy.agents",
+                    format!(
+                        "agents on the proxy port would bypass upstream.tls.{key}; set \
                      proxy.tls.{key} to the same file, or set proxy.agents to false"
-                ));
+                    ),
+                );
             }
         }
     }

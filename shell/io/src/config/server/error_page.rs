@@ -2,6 +2,7 @@
 
 use super::Server;
 use crate::config::ConfigErrors;
+use crate::parse::config_error::ConfigError;
 use crate::parse::text::decode;
 use crate::sys::reload::{Reloadable, read};
 use pico_core::internal::server::ErrorPage;
@@ -12,8 +13,8 @@ impl Server {
     /// Loads the template, if one is configured.
     pub(super) fn open_error_page(&mut self, errors: &mut ConfigErrors) {
         let Some(file) = self.error_page_file.take() else { return };
-        let opened =
-            Reloadable::from_file(file, load).map_err(|why| format!("proxy.error-page: {why}"));
+        let opened = Reloadable::from_file(file, load)
+            .map_err(|why| ConfigError::new("proxy.error-page", why));
         if let Some(file) = errors.ok_or_record(opened) {
             self.node.error_page = file.get();
             self.error_page = Some(Arc::new(file));

@@ -3,6 +3,7 @@
 use super::Server;
 use crate::config::ConfigErrors;
 use crate::config::value::{flag, parse_listen_address};
+use crate::parse::config_error::ConfigError;
 use crate::parse::suggest::unknown_key_error;
 use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
@@ -15,7 +16,7 @@ pub(crate) struct FixedPort {
     pub(crate) endpoint: EndpointId,
     /// Whether connections start with a PROXY protocol header.
     pub(crate) proxy_protocol: bool,
-    /// The port as it was configured. An error that quotes it is reported with its line.
+    /// The port as it was configured. It selects the line of an error.
     text: String,
 }
 
@@ -76,7 +77,8 @@ impl Server {
         check_ports("proxy.tcp", &self.fixed_ports, self.tcp_addresses(), errors);
         check_ports("proxy.udp", &self.udp_ports, self.udp_addresses(), errors);
         if let Some(port) = self.udp_ports.iter().find(|port| port.proxy_protocol) {
-            errors.add(format!("proxy.udp: {}: proxy-protocol applies only to TCP", port.text));
+            let why = format!("{}: proxy-protocol applies only to TCP", port.text);
+            errors.add(ConfigError::new("proxy.udp", why).with_value(&port.text));
         }
     }
 
@@ -124,7 +126,7 @@ fn check_ports(
     errors: &mut ConfigErrors,
 ) {
     if ports.len() > PORTS_MAX {
-        return errors.add(format!("{key}: expected at most {PORTS_MAX} ports"));
+        return errors.report(key, format!("expected at most {PORTS_MAX} ports"));
     }
     let mut taken: Vec<_> =
         own.into_iter().map(|(address, key)| (address, key.to_owned())).collect();
@@ -133,7 +135,8 @@ fn check_ports(
             taken.iter().find(|(other, _)| addresses_conflict(*address, *other))
         {
             let fix = if owner == DNS_KEY { DNS_CONFLICT_FIX } else { "choose another port" };
-            errors.add(format!("{key}: {text}: {owner} already uses this port; {fix}"));
+            let why = format!("{text}: {owner} already uses this port; {fix}");
+            errors.add(ConfigError::new(key, why).with_value(text));
         }
         taken.push((*address, format!("endpoint {endpoint}")));
     }
@@ -181,7 +184,8 @@ mod tests {
         let own = vec![(port.address, DNS_KEY)];
         let mut errors = ConfigErrors::default();
         check_ports("proxy.udp", &[port], own, &mut errors);
-        assert!(errors.mentions("acme.dns.command"), "{errors:?}");
+        let why = errors.finish().unwrap_err().0;
+        assert!(why.contains("acme.dns.command"), "{why}");
     }
 
     #[test]

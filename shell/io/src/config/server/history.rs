@@ -85,26 +85,30 @@ pub(super) const KEYS: &[Key<Server>] = &[
 impl History {
     /// Checks the webhook's settings and its files.
     pub(super) fn check_webhook(&mut self, errors: &mut ConfigErrors) {
-        if self.webhook_url.is_empty() || errors.mentions("webhook.secret-file") {
+        if self.webhook_url.is_empty() || errors.concerns("webhook.secret-file") {
             return;
         }
         if self.retention <= self.webhook.delay {
-            errors.add(
-                "webhook.url: the webhook needs a history.retention that is longer than \
-                 webhook.delay"
-                    .into(),
+            errors.report(
+                "webhook.url",
+                "the webhook needs a history.retention that is longer than \
+                 webhook.delay",
             );
         }
         let url = errors.ok_or_record(webhook::parse_url(&self.webhook_url));
         let Some(secret_file) = self.secret_file.clone() else {
-            return errors.add(
-                "webhook.url: requests must be signed; set webhook.secret-file to a file with a \
-                 key from pico keygen"
-                    .into(),
+            return errors.report(
+                "webhook.url",
+                "requests must be signed; set webhook.secret-file to a file with a \
+                 key from pico keygen",
             );
         };
-        let open =
-            |url| errors.ok_or_record(Receiver::open(url, secret_file, self.root_cas.clone()));
+        let open = |url| {
+            errors.ok_or_record_all(
+                "webhook.",
+                Receiver::open(url, secret_file, self.root_cas.clone()),
+            )
+        };
         self.receiver = url.and_then(open);
     }
 

@@ -5,6 +5,7 @@ use crate::config::key::{Key, key, list};
 use crate::config::value::{append_parsed, flag, parse_long_duration, parse_optional, split_list};
 use crate::config::{ConfigErrors, tls};
 use crate::login::{Protocol, Provider, claims, parse_secure_url, secrets};
+use crate::parse::config_error::ConfigError;
 use crate::parse::suggest::parse_keyword;
 use crate::sys::reload::Reloadable;
 use crate::transport::tls::{ClientTls, ReloadedConfig};
@@ -91,16 +92,19 @@ pub(super) const KEYS: &[Key<Server>] = &[
 impl Server {
     /// Checks the `login` keys and loads their files.
     pub(super) fn open_login(&mut self, errors: &mut ConfigErrors) {
-        if errors.mentions("login.") {
+        if errors.concerns("login.") {
             return;
         }
         self.login = self.raw_login.load_provider(errors).map(Arc::new);
         self.node.login = self.login.as_ref().map(|login| Arc::new(login.initial_settings()));
-        if self.login.is_some() && self.public_url().is_none() && !errors.mentions("public-url") {
-            errors.add(
-                "login.issuer: the callback URL is derived from proxy.public-url, which is \
-                 missing; set it, for example to https://*.example.com"
-                    .into(),
+        if self.login.is_some()
+            && self.public_url().is_none()
+            && !errors.concerns("proxy.public-url")
+        {
+            errors.report(
+                "login.issuer",
+                "the callback URL is derived from proxy.public-url, which is \
+                 missing; set it, for example to https://*.example.com",
             );
         }
     }
@@ -148,16 +152,18 @@ impl RawSettings {
         };
         let protocol = self.protocol.unwrap_or_else(|| Protocol::from_issuer(issuer));
         if self.trusts_email && (protocol == Protocol::Github || issuer == claims::GOOGLE) {
-            errors.add(
-                "login.trust-email: users of GitHub and Google can choose their addresses, so only \
-                 verified ones are safe; remove this key".into(),
+            errors.report(
+                "login.trust-email",
+                "users of GitHub and Google can choose their addresses, so only \
+                 verified ones are safe; remove this key",
             );
         }
-        let issuer = parse_issuer(issuer, protocol).map_err(|why| format!("login.issuer: {why}"));
+        let issuer =
+            parse_issuer(issuer, protocol).map_err(|why| ConfigError::new("login.issuer", why));
         let id = client_id.clone();
         let secret_file =
             Reloadable::from_file(secret_file.clone(), move |path| secrets::load(path, &id))
-                .map_err(|why| format!("login.client-secret-file: {why}"));
+                .map_err(|why| ConfigError::new("login.client-secret-file", why));
         let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
         if tls.root_cas.is_some() {
             errors.ok_or_record_all("login.tls.", ReloadedConfig::open(&tls));
@@ -189,7 +195,7 @@ impl RawSettings {
         ];
         let Some((given, _)) = required.iter().find(|(_, is_set)| *is_set) else { return };
         for (missing, _) in required.iter().filter(|(_, is_set)| !is_set) {
-            errors.add(format!("{given}: browser login also requires {missing}"));
+            errors.report(given, format!("browser login also requires {missing}"));
         }
     }
 }

@@ -22,11 +22,11 @@ impl Server {
     /// authentication.
     pub(super) fn check_open_agent_ports(&self, errors: &mut ConfigErrors) {
         // If the keys could not be loaded, do not also report that they are missing.
-        if errors.mentions("upstream.auth.") {
+        if errors.concerns("upstream.auth.") {
             return;
         }
         if let Some(why) = self.describe_open_proxy_port() {
-            errors.add(format!("proxy.agents: {why}"));
+            errors.report("proxy.agents", why);
         }
     }
 

@@ -7,16 +7,17 @@ impl Server {
     /// Reports each port that requires a PROXY protocol header although no peer may send one.
     pub(super) fn check_proxy_protocol(&self, errors: &mut ConfigErrors) {
         if !self.node.layer4_networks().is_empty()
-            || errors.mentions("proxy.trusted-proxies")
-            || errors.mentions("proxy.layer4-proxies")
+            || errors.concerns("proxy.trusted-proxies")
+            || errors.concerns("proxy.layer4-proxies")
         {
             return;
         }
         for key in self.proxy_protocol_keys() {
-            errors.add(format!(
-                "{key}: the PROXY protocol is accepted only from known load balancers; set \
-                 proxy.layer4-proxies (default: proxy.trusted-proxies) to their addresses"
-            ));
+            errors.report(
+                key,
+                "the PROXY protocol is accepted only from known load balancers; set \
+                 proxy.layer4-proxies (default: proxy.trusted-proxies) to their addresses",
+            );
         }
     }
 

@@ -58,7 +58,10 @@ impl Server {
         for (address, key) in own.chain(tcp).chain(udp) {
             let port = address.port();
             if numbers.remove(&port) && numbers.is_empty() {
-                errors.add(format!("proxy.ports: no port is left, because {key} uses port {port}"));
+                errors.report(
+                    "proxy.ports",
+                    format!("no port is left, because {key} uses port {port}"),
+                );
             }
         }
     }

@@ -13,7 +13,7 @@ impl Server {
         let Some(file) = self.trusted_proxies_path.take() else { return };
         let (list, error) = network_file::open(file, Purpose::Allow);
         if let Some(why) = error {
-            errors.add(format!("proxy.trusted-proxies-file: {why}"));
+            errors.report("proxy.trusted-proxies-file", why);
         }
         self.node.listed_proxies = list.get();
         self.trusted_proxies_file = Some(Arc::new(list));

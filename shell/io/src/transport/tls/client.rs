@@ -1,10 +1,10 @@
 //! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
 
-use super::files::file_error;
 use super::pem::{Pem, Source};
 use super::verifier::{self, Verifier};
-use super::{SuppliedTls, pair, provider};
+use super::{ALL_SETTINGS, SuppliedTls, pair, provider, unexpected_error};
 use crate::log;
+use crate::parse::config_error::ConfigError;
 use crate::sys::clock::Clock;
 use crate::sys::file_watch::POLL_INTERVAL;
 use crate::sys::reload::{Reloadable, read};
@@ -54,7 +54,7 @@ impl Profile {
     }
 
     /// Loads the files that `tls` names, for connections to `host`.
-    pub fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<String>> {
+    pub fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<ConfigError>> {
         Self::open_with(tls, host, &SuppliedTls::default())
     }
 
@@ -63,14 +63,15 @@ impl Profile {
         tls: &ClientTls,
         host: &str,
         supplied: &SuppliedTls,
-    ) -> Result<Self, Vec<String>> {
+    ) -> Result<Self, Vec<ConfigError>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
-        supplied.check_conflicts(tls).map_err(|why| vec![why.into()])?;
+        supplied.check_conflicts(tls).map_err(|why| vec![why])?;
         let Some(config) = supplied.config.clone() else {
             return Ok(Self { config: ReloadedConfig::load(tls, None, supplied.clone())?, name });
         };
-        Tls::dial(Arc::clone(&config), name.clone())
-            .map_err(|why| vec![format!("*: tls_config is invalid: {why}")])?;
+        Tls::dial(Arc::clone(&config), name.clone()).map_err(|why| {
+            vec![ConfigError::new(ALL_SETTINGS, format!("tls_config is invalid: {why}"))]
+        })?;
         let config = ReloadedConfig::new(tls.clone(), None, true, Reloadable::fixed(config));
         Ok(Self { config, name })
     }
@@ -102,9 +103,8 @@ pub struct ReloadedConfig {
 }
 
 impl ReloadedConfig {
-    /// Loads the TLS files, or returns all errors. Each error starts with the name of its setting
-    /// without the prefix, such as `root-cas`.
-    pub(crate) fn open(tls: &ClientTls) -> Result<Arc<Self>, Vec<String>> {
+    /// Loads the TLS files, or returns all errors. Their keys are relative, such as `root-cas`.
+    pub(crate) fn open(tls: &ClientTls) -> Result<Arc<Self>, Vec<ConfigError>> {
         Self::open_with_alias(tls, None)
     }
 
@@ -112,7 +112,7 @@ impl ReloadedConfig {
     pub(crate) fn open_with_alias(
         tls: &ClientTls,
         alias: Option<ServerName<'static>>,
-    ) -> Result<Arc<Self>, Vec<String>> {
+    ) -> Result<Arc<Self>, Vec<ConfigError>> {
         Self::load(tls, alias, SuppliedTls::default())
     }
 
@@ -120,7 +120,7 @@ impl ReloadedConfig {
         tls: &ClientTls,
         alias: Option<ServerName<'static>>,
         supplied: SuppliedTls,
-    ) -> Result<Arc<Self>, Vec<String>> {
+    ) -> Result<Arc<Self>, Vec<ConfigError>> {
         let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned();
         let files =
             files.chain(if tls.insecure { Vec::new() } else { system_ca_paths() }).collect();
@@ -162,9 +162,9 @@ impl ReloadedConfig {
 }
 
 impl ClientTls {
-    /// Builds a rustls client configuration, or returns all errors. Each error starts with the name
-    /// of its setting without the prefix, such as `root-cas`.
-    pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<String>> {
+    /// Builds a rustls client configuration, or returns all errors. Their keys are relative, such as
+    /// `root-cas`.
+    pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<ConfigError>> {
         self.load(None, &SuppliedTls::default())
     }
 
@@ -172,12 +172,12 @@ impl ClientTls {
         &self,
         alias: Option<ServerName<'static>>,
         supplied: &SuppliedTls,
-    ) -> Result<Arc<ClientConfig>, Vec<String>> {
+    ) -> Result<Arc<ClientConfig>, Vec<ConfigError>> {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {
             let file = file.as_ref()?;
             let pem = read(file).and_then(|bytes| Pem::parse(&bytes).map_err(String::from));
-            pem.map_err(|why| wrong.push(file_error(key, file, &why))).ok()
+            pem.map_err(|why| wrong.push(ConfigError::in_file(key, file, &why))).ok()
         };
         let roots = take(ROOT_CAS, &self.root_cas);
         let cert = take("cert", &self.cert);
@@ -189,10 +189,13 @@ impl ClientTls {
     }
 
     /// Returns the name that the peer's certificate must contain when connecting to `host`.
-    pub fn name(&self, host: &str) -> Result<ServerName<'static>, String> {
+    pub fn name(&self, host: &str) -> Result<ServerName<'static>, ConfigError> {
         let name = self.server_name.as_deref().unwrap_or(host);
         ServerName::try_from(name.to_owned()).map_err(|_| {
-            format!("server-name: expected a host name or an IP address, not {name:?}")
+            ConfigError::new(
+                "server-name",
+                format!("expected a host name or an IP address, not {name:?}"),
+            )
         })
     }
 
@@ -203,11 +206,11 @@ impl ClientTls {
         key: Option<&Pem>,
         alias: Option<ServerName<'static>>,
         supplied: &SuppliedTls,
-    ) -> Result<Arc<ClientConfig>, String> {
+    ) -> Result<Arc<ClientConfig>, ConfigError> {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13, &TLS12])
-            .map_err(|error| error.to_string())?;
+            .map_err(unexpected_error)?;
         let verifier = if self.insecure {
             Verifier::insecure(Arc::clone(&provider))
         } else {
@@ -217,18 +220,22 @@ impl ClientTls {
             let uses_system = !supplied.skips_system_cas && ca_paths_from_env().is_empty();
             let system = verifier::system_verifier(&provider).filter(|_| uses_system);
             if roots.is_empty() && system.is_none() {
-                return Err(NO_ROOTS.into());
+                return Err(ConfigError::sentence(ROOT_CAS, NO_ROOTS));
             }
-            Verifier::new(Arc::clone(&provider), roots, system, pinned, alias)?
+            Verifier::new(Arc::clone(&provider), roots, system, pinned, alias)
+                .map_err(unexpected_error)?
         };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
             (Some(cert), Some(file)) => Some(
                 build_client_identity(&cert, key, &provider, Source::File)
-                    .map_err(|why| file_error("cert", file, &why))?,
+                    .map_err(|why| ConfigError::in_file("cert", file, &why))?,
             ),
             _ if key.is_some() => {
-                return Err("cert is missing: a key requires its certificate".into());
+                return Err(ConfigError::sentence(
+                    "cert",
+                    "is missing: a key requires its certificate",
+                ));
             }
             _ => None,
         };
@@ -243,7 +250,11 @@ impl ClientTls {
     }
 
     /// Returns the trusted CAs: the system's, the supplied ones and those from `root-cas`.
-    fn roots(&self, more: Option<Pem>, supplied: &SuppliedTls) -> Result<RootCertStore, String> {
+    fn roots(
+        &self,
+        more: Option<Pem>,
+        supplied: &SuppliedTls,
+    ) -> Result<RootCertStore, ConfigError> {
         let mut roots = RootCertStore::empty();
         if !supplied.skips_system_cas {
             // Some system stores contain certificates that cannot be parsed. Skip them.
@@ -252,15 +263,19 @@ impl ClientTls {
         for ca in &supplied.cas {
             // The CAs of a program were validated when it supplied them.
             pair::add_root(&mut roots, ca)
-                .map_err(|why| format!("{ROOT_CAS}: the invite: {why}"))?;
+                .map_err(|why| ConfigError::new(ROOT_CAS, format!("the invite: {why}")))?;
         }
         if let Some((pem, file)) = more.zip(self.root_cas.as_ref()) {
             if pem.certificates.is_empty() {
-                return Err(file_error(ROOT_CAS, file, &pair::NO_CA.describe(Source::File)));
+                return Err(ConfigError::in_file(
+                    ROOT_CAS,
+                    file,
+                    &pair::NO_CA.describe(Source::File),
+                ));
             }
             for certificate in pem.certificates {
                 pair::add_root(&mut roots, &certificate)
-                    .map_err(|why| file_error(ROOT_CAS, file, &why))?;
+                    .map_err(|why| ConfigError::in_file(ROOT_CAS, file, &why))?;
             }
         }
         Ok(roots)
@@ -306,5 +321,5 @@ const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 const ROOT_CAS: &str = "root-cas";
-const NO_ROOTS: &str = "root-cas is missing, and the system has no trusted CA certificates: \
+const NO_ROOTS: &str = "is missing, and the system has no trusted CA certificates: \
     install the ca-certificates package, or set SSL_CERT_FILE to a CA bundle";

@@ -5,14 +5,15 @@ use super::crl::Crls;
 use super::pair::{self, CertifiedPair};
 use super::pem::{Pem, Source};
 use super::sni_resolver::SniResolver;
-use super::{ManagedCertificates, provider};
+use super::{ManagedCertificates, provider, unexpected_error};
+use crate::parse::config_error::ConfigError;
 use crate::sys::file_watch::read_complete;
 use crate::sys::reload::{Reloadable, read};
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The TLS files and settings of one port.
@@ -63,26 +64,31 @@ impl LoadedConfig {
 
 impl Files {
     /// Returns whether TLS is enabled, or an error if the settings are incomplete or inconsistent.
-    pub(super) fn enabled(&self, is_managed: bool) -> Result<bool, &'static str> {
+    pub(super) fn enabled(&self, is_managed: bool) -> Result<bool, ConfigError> {
         let clients = self.client_auth.is_some() || self.crl.is_some();
         if clients && self.client_ca.is_none() {
-            return Err(
-                "client-ca is missing: client-auth and crl require a CA for client certificates",
-            );
+            return Err(ConfigError::sentence(
+                CLIENT_CA,
+                "is missing: client-auth and crl require a CA for client certificates",
+            ));
         }
         if self.accept_plain && self.client_ca.is_some() && self.client_auth != OPTIONAL_CLIENT_AUTH
         {
-            return Err(
-                "accept-plain: plain HTTP would bypass the required client certificate: set \
-                 client-auth to optional, or remove accept-plain",
-            );
+            return Err(ConfigError::new(
+                "accept-plain",
+                "plain HTTP would bypass the required client certificate: set client-auth to \
+                 optional, or remove accept-plain",
+            ));
         }
         let any = clients || self.accept_plain || self.client_ca.is_some() || !self.key.is_empty();
         if is_managed && self.key.is_empty() {
             return Ok(true);
         }
         if any && self.cert.is_empty() {
-            return Err("cert is missing: the port's other TLS settings require a certificate");
+            return Err(ConfigError::sentence(
+                CERT,
+                "is missing: the port's other TLS settings require a certificate",
+            ));
         }
         Ok(!self.cert.is_empty())
     }
@@ -109,13 +115,13 @@ impl Files {
     pub(super) fn open(
         &self,
         managed: Managed,
-    ) -> Result<Reloadable<Arc<LoadedConfig>>, Vec<String>> {
+    ) -> Result<Reloadable<Arc<LoadedConfig>>, Vec<ConfigError>> {
         let files = self.clone();
         let all = self.all().map(|(_, file)| file.clone());
         Reloadable::open(all.collect(), move || files.load(managed.clone()).map(Arc::new))
     }
 
-    fn load(&self, managed: Managed) -> Result<LoadedConfig, Vec<String>> {
+    fn load(&self, managed: Managed) -> Result<LoadedConfig, Vec<ConfigError>> {
         let mut wrong = Vec::new();
         let mut pems = Vec::new();
         for (key, file) in self.all() {
@@ -124,7 +130,7 @@ impl Files {
             let pem = bytes.and_then(|bytes| parse(&bytes).map_err(String::from));
             match pem {
                 Ok(pem) => pems.push((key, file, pem)),
-                Err(why) => wrong.push(file_error(key, file, &why)),
+                Err(why) => wrong.push(ConfigError::in_file(key, file, &why)),
             }
         }
         if !wrong.is_empty() {
@@ -137,7 +143,7 @@ impl Files {
         &self,
         pems: Vec<(&'static str, &PathBuf, Pem)>,
         managed: Managed,
-    ) -> Result<LoadedConfig, Vec<String>> {
+    ) -> Result<LoadedConfig, Vec<ConfigError>> {
         let provider = provider();
         let mut chains = Vec::new();
         let mut keys = Vec::new();
@@ -148,7 +154,7 @@ impl Files {
         for (name, file, pem) in pems {
             let mut take = |result: Result<(), String>| {
                 if let Err(why) = result {
-                    wrong.push(file_error(name, file, &why));
+                    wrong.push(ConfigError::in_file(name, file, &why));
                 }
             };
             if name == KEY && pem.keys.is_empty() {
@@ -193,7 +199,7 @@ impl Files {
                     files.push((file.clone(), pair.summary.clone()));
                     pairs.push(pair);
                 }
-                Err(why) => wrong.push(file_error(CERT, file, &why)),
+                Err(why) => wrong.push(ConfigError::in_file(CERT, file, &why)),
             }
         }
         if !wrong.is_empty() {
@@ -201,23 +207,22 @@ impl Files {
         }
         let verifier = self.client_ca.as_ref().map(|file| {
             ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL_CLIENT_AUTH)
-                .ok_or_else(|| vec![file_error(CLIENT_CA, file, ALL_REVOKED)])
+                .ok_or_else(|| vec![ConfigError::in_file(CLIENT_CA, file, ALL_REVOKED)])
         });
         let client_verifier = verifier.transpose()?.map(Arc::new);
         self.build_server_config(SniResolver { files: pairs, managed }, client_verifier.clone())
             .map(|config| LoadedConfig { config: Arc::new(config), client_verifier, files })
-            .map_err(|why| vec![why])
+            .map_err(|error| vec![unexpected_error(error)])
     }
 
     fn build_server_config(
         &self,
         resolver: SniResolver,
         verifier: Option<Arc<ClientVerifier>>,
-    ) -> Result<ServerConfig, String> {
+    ) -> Result<ServerConfig, rustls::Error> {
         let provider = provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&[&TLS13, &TLS12])
-            .map_err(|error| error.to_string())?;
+            .with_protocol_versions(&[&TLS13, &TLS12])?;
         let clients = verifier.is_some();
         let builder = match verifier {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
@@ -232,14 +237,10 @@ impl Files {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         } else {
-            config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
+            config.ticketer = Ticketer::new()?;
         }
         Ok(config)
     }
-}
-
-pub(super) fn file_error(key: &str, file: &Path, why: &str) -> String {
-    format!("{key}: {}: {why}", file.display())
 }
 
 const ALL_REVOKED: &str = "all of its CAs are revoked: add a valid CA";

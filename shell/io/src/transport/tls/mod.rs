@@ -29,6 +29,7 @@ pub(crate) use rejection::{Missing, Rejection};
 pub use supplied::SuppliedTls;
 
 use crate::log;
+use crate::parse::config_error::ConfigError;
 use crate::sys::reload::Reloadable;
 use files::LoadedConfig;
 use pico_core::host::Port;
@@ -56,6 +57,14 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
+/// Converts an error of rustls that no single setting explains.
+fn unexpected_error(error: impl fmt::Display) -> ConfigError {
+    ConfigError::new(ALL_SETTINGS, error.to_string())
+}
+
+/// The key of an error that concerns a whole `tls` section.
+const ALL_SETTINGS: &str = "*";
+
 /// A port's TLS configuration, shared by all workers.
 pub struct TlsPort {
     name: &'static str,
@@ -73,7 +82,7 @@ impl TlsPort {
         name: &'static str,
         port: Port,
         files: &Files,
-    ) -> Result<Option<Arc<Self>>, Vec<String>> {
+    ) -> Result<Option<Arc<Self>>, Vec<ConfigError>> {
         Self::open_with_managed(name, port, files, None)
     }
 
@@ -83,8 +92,8 @@ impl TlsPort {
         port: Port,
         files: &Files,
         managed: Option<Arc<ManagedCertificates>>,
-    ) -> Result<Option<Arc<Self>>, Vec<String>> {
-        if !files.enabled(managed.is_some()).map_err(|why| vec![why.to_owned()])? {
+    ) -> Result<Option<Arc<Self>>, Vec<ConfigError>> {
+        if !files.enabled(managed.is_some()).map_err(|why| vec![why])? {
             return Ok(None);
         }
         let accept_plain = files.accept_plain;

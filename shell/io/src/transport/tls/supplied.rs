@@ -2,7 +2,8 @@
 
 use super::client::{ClientTls, build_client_identity};
 use super::pem::{Pem, Source};
-use super::{pair, provider};
+use super::{ALL_SETTINGS, pair, provider};
+use crate::parse::config_error::ConfigError;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
@@ -66,18 +67,20 @@ impl SuppliedTls {
         self.config.is_none() && !self.has_individual_settings()
     }
 
-    /// Rejects combinations in which a setting would have no effect. An error starts with the name
-    /// of a setting of `files`.
-    pub(super) fn check_conflicts(&self, files: &ClientTls) -> Result<(), &'static str> {
+    /// Rejects combinations in which a setting would have no effect.
+    pub(super) fn check_conflicts(&self, files: &ClientTls) -> Result<(), ConfigError> {
         let has_cert_file = files.cert.is_some() || files.key.is_some();
         if self.config.is_some()
             && (self.has_individual_settings() || has_cert_file || files.root_cas.is_some())
         {
-            Err("*: tls_config replaces all CAs and client certificates; remove the other settings")
+            let why =
+                "tls_config replaces all CAs and client certificates; remove the other settings";
+            Err(ConfigError::new(ALL_SETTINGS, why))
         } else if self.identity.is_some() && has_cert_file {
-            Err("cert: conflicts with client_cert_pem; set only one of them")
+            Err(ConfigError::new("cert", "conflicts with client_cert_pem; set only one of them"))
         } else if self.skips_system_cas && self.cas.is_empty() && files.root_cas.is_none() {
-            Err("root-cas is missing: system_cas(false) requires root_cas or root_cas_pem")
+            let why = "is missing: system_cas(false) requires root_cas or root_cas_pem";
+            Err(ConfigError::sentence("root-cas", why))
         } else {
             Ok(())
         }
