@@ -279,11 +279,7 @@ pub(in crate::node) enum Action {
     LimitReached(ResourceLimit, Option<EndpointId>),
     /// This peer has passed the allowlist of this endpoint with a request that it has forwarded.
     UntrustedProxy(Box<(EndpointId, IpAddr)>),
-    /// Log this event about a malformed request, unless there are too many.
-    LogMalformed(Box<LogEvent>),
-    /// Emit this event.
-    Report(Box<LogEvent>),
-    /// Log this event.
+    /// Log this event, unless there are too many like it.
     Log(Box<LogEvent>),
     /// Send FIN once the outbox is empty.
     SendFin,

@@ -96,8 +96,6 @@ impl Worker {
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::UntrustedProxy(found) => self.report_untrusted_proxy(*found),
-            Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
-            Action::Report(event) => self.io.log(*event),
             Action::Log(log_event) => self.log(*log_event),
             Action::SendFin => self.io.actions.push_back(host::Action::Finish(conn)),
             Action::Closed => self.remove_connection(conn),
@@ -273,8 +271,6 @@ impl Worker {
             }
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::UntrustedProxy(found) => self.report_untrusted_proxy(*found),
-            Action::LogMalformed(event) => self.reporter.log_malformed(&mut self.io, *event),
-            Action::Report(event) => self.io.log(*event),
             Action::Log(last_event) => self.log(*last_event),
             // Ignore the remaining actions. In particular, the callees of the aborted calls
             // need no reset, because their connections are closing too.

@@ -167,7 +167,7 @@ impl Http2Connection {
         }
         let peer = self.client.peer;
         let event = LogEvent::MalformedRequest { peer, cause, header, suppressed: 0 };
-        self.client.actions.push_back(Action::LogMalformed(Box::new(event)));
+        self.client.actions.push_back(Action::log(event));
     }
 
     /// Schedules GOAWAY if the node is shutting down. GOAWAY is postponed until the client has sent

@@ -403,7 +403,7 @@ impl Link<'_> {
         let Record { id, endpoint, status, target: tunnel, .. } = record;
         let peer = self.peer;
         let event = LogEvent::ForwardedRequestFailed { id, endpoint, peer, status, reason, tunnel };
-        self.actions.push_back(Action::Report(Box::new(event)));
+        self.actions.push_back(Action::log(event));
     }
 
     /// Sends a stream event to the peer.

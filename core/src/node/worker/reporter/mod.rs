@@ -194,17 +194,6 @@ impl Reporter {
         self.untrusted_proxies.recent(now)
     }
 
-    /// Reports a malformed request, unless such requests are flooding the log.
-    pub(super) fn log_malformed(&mut self, io: &mut Io, mut event: LogEvent) {
-        let Some(skipped) = self.throttles.throttle_malformed(io.now()) else {
-            return;
-        };
-        if let LogEvent::MalformedRequest { suppressed, .. } = &mut event {
-            *suppressed = skipped;
-        }
-        io.log(event);
-    }
-
     /// Drops the log throttles of the rules that `snapshot` lacks.
     pub(super) fn forget_deleted_rules(&mut self, snapshot: &Snapshot) {
         self.throttles.retain_rules(|rule| {

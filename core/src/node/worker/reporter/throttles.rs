@@ -33,6 +33,8 @@ impl RefusalLogThrottles {
                 (self.throttle_port(*port, *reason, now), suppressed)
             } else if let LogEvent::AgentRefused { reason, suppressed, .. } = event {
                 (self.throttle_port(Port::Upstream, *reason, now), suppressed)
+            } else if let LogEvent::MalformedRequest { suppressed, .. } = event {
+                (self.throttle_malformed(now), suppressed)
             } else if let LogEvent::Denied { rule, reason, suppressed, .. } = event {
                 (
                     self.rules
@@ -88,7 +90,7 @@ impl RefusalLogThrottles {
 
     /// Throttles logging of malformed requests to one per second, after a burst of
     /// [`MALFORMED_BURST`]. Returns the suppressed count if the request should be logged.
-    pub(super) fn throttle_malformed(&mut self, now: Instant) -> Option<u64> {
+    fn throttle_malformed(&mut self, now: Instant) -> Option<u64> {
         if self.malformed.is_empty(now, SECOND * MALFORMED_BURST) {
             self.suppressed_malformed = self.suppressed_malformed.saturating_add(1);
             return None;
