@@ -2,12 +2,13 @@
 
 use super::Part;
 use super::event_lines::{
-    agent_refused, cluster_joined, describe_tunnel_close, endpoint_name, endpoint_rejected,
+    cluster_joined, describe_refusal, describe_tunnel_close, endpoint_name, endpoint_rejected,
     format_endpoints, format_target, link_lost, log_silence, log_takeover,
-    log_unmigrated_endpoints, node_departed, peer_refused, request_denied, request_event,
-    shortcut_changed, tls_failed, tunnel_down,
+    log_unmigrated_endpoints, node_departed, peer_refused, request_event, shortcut_changed,
+    tls_failed,
 };
 use super::outage::{describe_outage, millis, mtu_hint};
+use pico_core::host::Port;
 use pico_core::log_event::{AgentState, ConnectionChange, HealthFailure, LogEvent};
 use pico_core::routing::EndpointId;
 use tracing::{error, info, warn};
@@ -35,8 +36,24 @@ pub fn event(event: &LogEvent) {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
             peer_refused(*port, *peer, *reason, suppressed);
         }
-        LogEvent::AgentRefused { .. } => agent_refused(event),
-        LogEvent::Denied { .. } => request_denied(event),
+        LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed } => {
+            let suppressed = Some(*suppressed).filter(|count| *count > 0);
+            let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
+            let code = reason.codes().code;
+            let reason = describe_refusal(Port::Upstream, *reason);
+            warn!(
+                target: UPSTREAM,
+                port = "upstream", %endpoint, subject, %peer, code, reason, suppressed, "refused"
+            );
+        }
+        LogEvent::Denied { endpoint, rule, client, reason, suppressed } => {
+            let suppressed = Some(*suppressed).filter(|count| *count > 0);
+            let code = reason.codes().code;
+            info!(
+                target: PROCESS,
+                %endpoint, %rule, %client, code, suppressed, "refused by a rule for endpoints"
+            );
+        }
         LogEvent::Online { endpoint, service, node, rtt } => {
             let rtt_ms = millis(*rtt);
             info!(target: TUNNEL, %endpoint, %service, %node, rtt_ms, "online");
@@ -54,7 +71,24 @@ pub fn event(event: &LogEvent) {
             let rtt_ms = millis(*rtt);
             info!(target: TUNNEL, %endpoint, %service, %node, rtt_ms, "one more tunnel");
         }
-        LogEvent::TunnelDown { .. } => tunnel_down(event),
+        LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
+            let why = describe_outage(*why, endpoint);
+            let retry_ms = millis(*retry);
+            if node.is_empty() {
+                let hint = "cannot open an additional tunnel; the existing tunnel still serves \
+                    the endpoint";
+                info!(
+                    target: TUNNEL, %endpoint, %service, %server, why, retry_ms, hint,
+                    "no other tunnel"
+                );
+            } else {
+                let hint = "lost a tunnel; another tunnel still serves the endpoint";
+                warn!(
+                    target: TUNNEL, %endpoint, %service, %node, %server, why, retry_ms, hint,
+                    "one tunnel less"
+                );
+            }
+        }
         LogEvent::PublicUrls { endpoint, service, urls } => {
             info!(target: TUNNEL, %endpoint, %service, urls = urls.join(" "), "public");
         }

@@ -1,12 +1,10 @@
-//! The log lines of the events that need more than one statement.
+//! The longer log lines of events, and the formats of their fields.
 
 use super::event::{CLUSTER, PROCESS, REQUEST, TUNNEL, UPSTREAM};
 use super::outage::{describe_outage, describe_rejection, millis, mtu_hint};
 use pico_core::Reason;
 use pico_core::host::Port;
-use pico_core::log_event::{
-    Departure, DisconnectReason, LogEvent, Request, Shortcut, StrandedCause,
-};
+use pico_core::log_event::{Departure, DisconnectReason, Request, Shortcut, StrandedCause};
 use pico_core::routing::{EndpointId, RouteKey, Target};
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -59,52 +57,6 @@ pub(super) fn endpoint_rejected(endpoint: &str, service: &str, status: u16, code
     error!(target: TUNNEL, %endpoint, %service, status, %code, why, hint, "refused for good");
 }
 
-/// Logs that a listener lost a tunnel or could not open an additional one.
-pub(super) fn tunnel_down(event: &LogEvent) {
-    let LogEvent::TunnelDown { endpoint, service, node, server, why, retry } = event else {
-        return;
-    };
-    let why = describe_outage(*why, endpoint);
-    let retry_ms = millis(*retry);
-    if node.is_empty() {
-        let hint =
-            "cannot open an additional tunnel; the existing tunnel still serves the endpoint";
-        info!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, hint, "no other tunnel");
-    } else {
-        let hint = "lost a tunnel; another tunnel still serves the endpoint";
-        warn!(
-            target: TUNNEL, %endpoint, %service, %node, %server, why, retry_ms, hint,
-            "one tunnel less"
-        );
-    }
-}
-
-/// Logs that an agent was not allowed to register an endpoint.
-pub(super) fn agent_refused(event: &LogEvent) {
-    let LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed } = event else {
-        return;
-    };
-    let suppressed = Some(*suppressed).filter(|count| *count > 0);
-    let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
-    let code = reason.codes().code;
-    let reason = describe_refusal(Port::Upstream, *reason);
-    warn!(
-        target: UPSTREAM,
-        port = "upstream", %endpoint, subject, %peer, code, reason, suppressed, "refused"
-    );
-}
-
-/// Logs that an endpoint rule denied a request.
-pub(super) fn request_denied(event: &LogEvent) {
-    let LogEvent::Denied { endpoint, rule, client, reason, suppressed } = event else { return };
-    let suppressed = Some(*suppressed).filter(|count| *count > 0);
-    let code = reason.codes().code;
-    info!(
-        target: PROCESS,
-        %endpoint, %rule, %client, code, suppressed, "refused by a rule for endpoints"
-    );
-}
-
 /// Logs a refused peer under the log target that corresponds to the port.
 pub(super) fn peer_refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
     let code = reason.codes().code;
@@ -129,7 +81,7 @@ pub(super) fn describe_tunnel_close(reason: Reason) -> String {
 
 /// Describes why a port refused a peer. Only the proxy port supports passwords, so on other ports
 /// the text mentions only tokens.
-fn describe_refusal(port: Port, reason: Reason) -> String {
+pub(super) fn describe_refusal(port: Port, reason: Reason) -> String {
     if reason == Reason::Unauthenticated && port != Port::Proxy {
         return "a valid token is required".into();
     }
