@@ -1,4 +1,4 @@
-# A public server. README.md has the commands that set it up.
+# A public server. The commands that set it up are in docs/install.md#docker-compose.
 name: pico-server
 
 services:
