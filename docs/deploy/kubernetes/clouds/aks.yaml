@@ -1,4 +1,5 @@
 # Add to public-values.yaml on Azure Kubernetes Service. Not run on AKS.
+# The Standard Load Balancer allows 300 inbound rules per cluster, and each public port takes two.
 server:
   service:
     annotations:

@@ -1,5 +1,19 @@
-# Add to public-values.yaml on Amazon EKS, with the AWS Load Balancer Controller. Not run on EKS.
-# First label the namespace with elbv2.k8s.aws/pod-readiness-gate-inject=enabled. See README.md.
+# Add to public-values.yaml on Amazon EKS. Not run on EKS.
+#
+# This file needs the AWS Load Balancer Controller 2.13 or later, and the Amazon VPC CNI. It does
+# not cover the legacy controller or EKS Auto Mode.
+#
+# First label the release's namespace, or a rolling update can stop all old pods before the load
+# balancer sends traffic to a new one:
+#
+#   kubectl label namespace default elbv2.k8s.aws/pod-readiness-gate-inject=enabled
+#
+# - If the cluster has no default storage class, set server.storage.className.
+# - The load balancer has a host name instead of an address. Use alias records in Route 53, or
+#   assign Elastic IP addresses with the annotation aws-load-balancer-eip-allocations.
+# - Each public port counts toward your account's quota of listeners.
+# - Do not set the annotation aws-load-balancer-proxy-protocol. It covers port 53 too, where Pico
+#   rejects the header.
 server:
   service:
     loadBalancerClass: service.k8s.aws/nlb

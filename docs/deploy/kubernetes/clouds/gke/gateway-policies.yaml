@@ -1,5 +1,9 @@
 # The health check and timeout for GKE's Gateway. Apply this file in the release's namespace.
 # The Service has the name of the release. Not run on GKE.
+#
+# Enable server.httpRoute without `timeouts`, set server.config.drain-delay to 20s, and let Google's
+# health checks reach port 8003. In proxy.trusted-proxies, list the ranges of Google's proxies and
+# the load balancer's public address.
 apiVersion: networking.gke.io/v1
 kind: HealthCheckPolicy
 metadata:

@@ -1,4 +1,7 @@
 # Add to ../../ingress-values.yaml for GKE's Ingress. Not run on GKE.
+#
+# First apply backend-config.yaml, and let Google's health checks reach port 8003. In
+# proxy.trusted-proxies, list the ranges of Google's proxies and the load balancer's public address.
 server:
   service:
     annotations:
