@@ -1,4 +1,4 @@
-//! The history and the webhook, with real nodes and agents (`docs/history.md`).
+//! The history and the webhook, with real nodes and agents (`docs/operating.md#history`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
