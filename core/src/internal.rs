@@ -161,7 +161,6 @@ pub mod rules {
         AccessMode, AgentKey, Effect, InvalidRule, KEYS, Key, RuleKeys,
     };
     pub use crate::access::endpoints::networks::{NOBODY, NetworkSet};
-    pub use crate::access::endpoints::protected_paths::ProtectedPaths;
     pub use crate::access::endpoints::rule::Inheritance;
     pub use crate::access::endpoints::sanitize::{clean, clean_user};
     pub use crate::access::endpoints::summary::describe_audience;

@@ -79,13 +79,6 @@ pub struct Service {
     pub port: u16,
 }
 
-impl Service {
-    /// Returns `host:port` as it appears in a `Host` header and in logs.
-    pub fn authority(&self) -> String {
-        authority(&self.host, self.port, Transport::Plain)
-    }
-}
-
 /// The HTTP version that an agent uses with a service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protocol {

@@ -35,12 +35,6 @@ impl Machine {
         })
     }
 
-    /// Returns the number of members in each state, including this node.
-    pub fn states(&self) -> [(State, usize); State::ALL.len()] {
-        let all = || self.members().map(|member| member.state).chain([self.local_member.state]);
-        State::ALL.map(|state| (state, all().filter(|other| *other == state).count()))
-    }
-
     /// Returns the cluster name.
     pub fn cluster(&self) -> &str {
         &self.settings.cluster

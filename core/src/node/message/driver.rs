@@ -116,12 +116,6 @@ impl Message {
     pub const fn token_check_failed(check: Box<TokenCheck>) -> Self {
         Self::Verifier(ToVerifier::TokenChecked(check, Err(Reason::VerifierUnavailable)))
     }
-
-    /// Makes the node check all tokens in use again, because the driver's keys have changed. Send
-    /// this after the results that are based on the previous keys.
-    pub const fn recheck_tokens() -> Self {
-        Self::Verifier(ToVerifier::VerifyAgain)
-    }
 }
 
 /// # Messages to every worker
