@@ -1,7 +1,8 @@
 //! The limits that can refuse a connection, tunnel or request.
 
-use super::{Claim, Owner, Quota, client_network};
+use super::{Claim, Owner, Quota};
 use crate::access::auth::TokenName;
+use crate::basics::address::client_network;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
 

@@ -16,10 +16,11 @@ pub(crate) use message::{QuotaDecision, QuotaRequest};
 pub(crate) use rates::{RateLimit, RateReceipt, Rates, Verdict};
 
 use crate::access::auth::TokenName;
+use crate::basics::address::client_network;
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use core::net::{IpAddr, Ipv6Addr};
+use core::net::IpAddr;
 
 /// A resource that can be limited per address, token or endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -175,12 +176,4 @@ pub struct Claim {
     pub quota: Quota,
     /// The address, token or endpoint that the claim counts against.
     pub owner: Owner,
-}
-
-/// Returns an IPv4 address itself, or the /64 network of an IPv6 address.
-fn client_network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address @ IpAddr::V4(_) => address,
-    }
 }

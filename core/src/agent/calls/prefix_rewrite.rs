@@ -31,13 +31,13 @@ impl PrefixRewrite {
             prefix: prefix.clone(),
             forwarded_prefix: [outer, prefix.as_str().as_bytes()].concat(),
             client_host: host.unwrap_or_default().to_vec(),
-            stripped_path: strip_query_and_fragment(prefix.split(origin_form(head)).1).to_vec(),
+            stripped_path: strip_query_and_fragment(prefix.split(head.origin_form()).1).to_vec(),
         }
     }
 
     /// Removes the prefix from the target, and sets `X-Forwarded-Prefix`.
     pub(super) fn rewrite_request(&self, head: &mut RequestHead) {
-        let rest = self.prefix.split(origin_form(head)).1;
+        let rest = self.prefix.split(head.origin_form()).1;
         let slash: &[u8] = if rest.starts_with(b"/") { b"" } else { b"/" };
         let target = [slash, rest].concat();
         head.set_target(&target);
@@ -106,11 +106,6 @@ impl PrefixRewrite {
             |prefix| path.strip_prefix(prefix).is_some_and(|rest| matches!(rest, [] | [b'/', ..])),
         )
     }
-}
-
-/// Returns the path and the query of a request.
-fn origin_form(head: &RequestHead) -> &[u8] {
-    head.absolute().ok().flatten().map_or(head.target(), |absolute| absolute.origin)
 }
 
 /// Removes the query and the fragment.

@@ -68,6 +68,11 @@ impl RequestHead {
         Ok(Some(Absolute { authority, origin }))
     }
 
+    /// Returns the path and the query, also if the target has the absolute form.
+    pub(crate) fn origin_form(&self) -> &[u8] {
+        self.absolute().ok().flatten().map_or(self.target(), |absolute| absolute.origin)
+    }
+
     /// Replaces the request target.
     pub fn set_target(&mut self, target: &[u8]) {
         self.target = self.fields.append_to_buffer(target);

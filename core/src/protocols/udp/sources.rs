@@ -1,10 +1,10 @@
 //! The rate limits of each client address, which may be forged.
 
+use crate::basics::address::client_network;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::to_u64;
-use core::net::Ipv6Addr;
 
 /// The limits of the addresses that have flows.
 #[derive(Debug)]
@@ -28,14 +28,14 @@ impl SourceLimits {
 
     /// Adds a flow, unless its address starts too many.
     pub(super) fn try_add_flow(&mut self, now: Instant, address: IpAddr) -> bool {
-        let source = self.all.entry(rate_limit_key(address)).or_default();
+        let source = self.all.entry(client_network(address)).or_default();
         let is_allowed = try_charge(&mut source.new_flow_budget, now, NEW_FLOW_INTERVAL);
         source.flow_count += usize::from(is_allowed);
         is_allowed
     }
 
     pub(super) fn remove_flow(&mut self, address: IpAddr) {
-        let address = rate_limit_key(address);
+        let address = client_network(address);
         if let Some(source) = self.all.get_mut(&address) {
             source.flow_count -= 1;
             if source.flow_count == 0 {
@@ -47,7 +47,7 @@ impl SourceLimits {
     /// Returns whether an address may receive `bytes` more now, and counts them if so.
     pub(super) fn try_charge_reply(&mut self, now: Instant, address: IpAddr, bytes: usize) -> bool {
         let cost = Duration::from_nanos(to_u64(bytes) * 1_000_000_000 / self.reply_rate);
-        let source = self.all.get_mut(&rate_limit_key(address));
+        let source = self.all.get_mut(&client_network(address));
         source.is_some_and(|source| try_charge(&mut source.reply_budget, now, cost))
     }
 }
@@ -60,14 +60,6 @@ fn try_charge(bucket: &mut TokenBucket, now: Instant, cost: Duration) -> bool {
         bucket.take(now, cost);
     }
     has_tokens
-}
-
-/// Returns the address, or its /64 for IPv6, in which a host can choose any address.
-fn rate_limit_key(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address @ IpAddr::V4(_) => address,
-    }
 }
 
 /// Allows 1,000 new flows per second. A DNS resolver uses a new port for each query.

@@ -2,7 +2,7 @@
 
 use super::admin::{self, Session};
 use super::confirmation::{self, confirmation_flag};
-use super::manage::requests::{parse, send_unconditional};
+use super::manage::requests::{parse, send_unconditional, warn};
 use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
@@ -313,10 +313,6 @@ fn describe(Revocation { of, name, issuer, .. }: &Revocation) -> String {
         _ => format!("access to {name} for all tokens issued so far"),
     };
     log::escape(&text).into_owned()
-}
-
-fn warn(warning: &str) {
-    log::write_stderr(&format!("warning: {}", log::escape(warning)));
 }
 
 /// Sleeps until the next full second. A token's issue time has one-second resolution, so a token

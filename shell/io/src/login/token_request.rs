@@ -2,10 +2,10 @@
 
 use super::metadata::Metadata;
 use super::requests::{Error, Requests, parse_json, unexpected_status};
+use crate::folder::target::percent_encode;
 use crate::http_client::Url;
 use data_encoding::BASE64;
 use http::Method;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 pub(super) struct TokenRequest<'a> {
@@ -120,13 +120,6 @@ fn contains_secret(text: &str, secret: &str) -> bool {
         .iter()
         .flat_map(|form| form.as_bytes().windows(length))
         .any(|part| text.as_bytes().windows(length).any(|window| window == part))
-}
-
-/// Percent-encodes all but the unreserved characters of RFC 3986.
-fn percent_encode(text: &str) -> String {
-    const RESERVED: &AsciiSet =
-        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// The errors of RFC 6749 and of GitHub that always concern the client's registration.

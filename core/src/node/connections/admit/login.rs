@@ -98,7 +98,7 @@ fn route_reserved_path(
     public: &PublicUrl,
     site: Option<&Site>,
 ) -> Option<LoginRoute> {
-    let mut parts = flow::origin_form(head).splitn(2, |byte| *byte == b'?');
+    let mut parts = head.origin_form().splitn(2, |byte| *byte == b'?');
     let path = core::str::from_utf8(parts.next()?).ok()?;
     let query = parts.next().unwrap_or_default();
     let answer = |reply: Result<_, Error>| Some(LoginRoute::Respond(Box::new(reply.into())));

@@ -363,11 +363,6 @@ pub(crate) fn log_out(site: &Site, target: &ReturnTarget) -> Reply {
     reply
 }
 
-/// Returns a request's path and query, also if its target has the absolute form.
-pub(crate) fn origin_form(head: &RequestHead) -> &[u8] {
-    head.absolute().ok().flatten().map_or(head.target(), |absolute| absolute.origin)
-}
-
 fn redirect(url: &str) -> Reply {
     let mut reply = local_response::redirect(302, percent_encode_url(url.as_bytes()).as_bytes());
     reply.0.fields.push(b"cache-control", b"no-store");

@@ -1,6 +1,6 @@
 //! The page to which a browser returns after a login.
 
-use super::flow::{LOGIN_PATH, LOGOUT_PATH, origin_form, percent_encode_url};
+use super::flow::{LOGIN_PATH, LOGOUT_PATH, percent_encode_url};
 use super::session::decode_string;
 use super::site::{Site, can_redirect};
 use crate::access::login::query;
@@ -16,7 +16,7 @@ impl ReturnTarget {
     /// Returns the page that a navigation loads or, for a form, the page that contains the form.
     pub(crate) fn from_navigation(head: &RequestHead, site: &Site) -> Self {
         if can_redirect(head) {
-            Self::new(origin_form(head))
+            Self::new(head.origin_form())
         } else {
             Self::from_referrer(head, site)
         }

@@ -116,7 +116,7 @@ fn row_limit_flag() -> Arg {
 }
 
 /// Returns the value of an argument, which the subcommand need not define.
-fn arg_value<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
+pub(super) fn arg_value<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
     matches.try_get_one::<String>(id).ok().flatten().map(String::as_str)
 }
 

@@ -1,6 +1,7 @@
 //! The command that a service runs, separated into public arguments and a private environment.
 
 use super::{CONFIG_ARG, ENV_ARG, install_flags};
+use crate::commands::manage::arg_value;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use pico_io::config::{
@@ -144,10 +145,6 @@ fn arg_values(matches: &ArgMatches, argument: &Arg) -> Vec<String> {
     let raw = matches.try_get_raw(argument.get_id().as_str()).ok().flatten();
     let raw = raw.filter(|_| argument.get_action().takes_values()).unwrap_or_default();
     raw.map(|value| value.to_string_lossy().into()).collect()
-}
-
-fn arg_value<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
-    matches.try_get_one::<String>(id).ok().flatten().map(String::as_str)
 }
 
 /// Rejects commands that do not work, or work differently, after a restart.
