@@ -1,7 +1,7 @@
 //! Read-only views of the gossip state, for status output and metrics.
 
 use super::machine::Machine;
-use super::member::{Member, State};
+use super::member::Member;
 use crate::basics::time::Instant;
 use core::time::Duration;
 
