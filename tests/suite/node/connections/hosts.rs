@@ -10,6 +10,7 @@ use pico_core::routing::PublicUrl;
 use std::sync::Arc;
 use std::time::Duration;
 
+const BLOG: &str = "acme-blog.example.com:8443";
 const SELECT: &str = "x-pico-endpoint: acme-blog\r\n";
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: websocket\r\n";
 const DOMAINS: &str = "- {endpoint: acme-wiki, hosts: wiki.example.org}";
@@ -60,7 +61,6 @@ fn assert_becomes(site: &mut Deployment, host: &str, expected: &str, forbids_cac
 
 #[test]
 fn with_a_public_url_every_foreign_host_becomes_the_public_host() {
-    const BLOG: &str = "acme-blog.example.com:8443";
     let site = &mut deploy(|config| {
         config.public_url = PublicUrl::parse("https://*.example.com:8443");
     });
