@@ -390,7 +390,7 @@ impl Tunnels {
                 self.on_dial_failed(io, at, conn, failure);
             }
             Verdict::Reject { status, code } => {
-                self.reject_registration(io, at, conn, status, code)
+                self.reject_registration(io, at, conn, status, code);
             }
         }
     }

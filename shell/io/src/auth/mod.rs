@@ -242,7 +242,7 @@ impl Files {
             match rules {
                 Ok(rules) => policy.rules = rules,
                 Err(all) => {
-                    wrong.extend(all.into_iter().map(|why| ConfigError::new("rules-file", why)))
+                    wrong.extend(all.into_iter().map(|why| ConfigError::new("rules-file", why)));
                 }
             }
             // If loading failed, keep the previous key sources, because the previous policy stays

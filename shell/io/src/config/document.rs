@@ -151,7 +151,7 @@ impl Reader<'_> {
                 self.report(key, name, EMPTY_RESTRICTION);
             }
             _ if node.is_empty() => {
-                self.document.blank_keys.push((key, name.into(), self.in_listener))
+                self.document.blank_keys.push((key, name.into(), self.in_listener));
             }
             _ if is_headers_key(name) => self.read_headers(name, key, node),
             Value::Map(_) if (self.takes_mappings)(name) => {

@@ -174,7 +174,7 @@ impl Layers {
     pub(super) fn add_locations(&self, errors: &mut ConfigErrors) {
         for error in &mut errors.0 {
             if error.location.is_none() {
-                error.location = self.locate(error).cloned();
+                error.location = self.locate(error).map(|location| location.as_str().into());
             }
         }
         if !errors.0.is_empty() {

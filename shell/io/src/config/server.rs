@@ -296,7 +296,9 @@ impl Server {
                     self.endpoints = Some(file);
                 }
                 Err(all) => {
-                    all.into_iter().for_each(|why| errors.report("proxy.endpoints-file", why));
+                    for why in all {
+                        errors.report("proxy.endpoints-file", why);
+                    }
                 }
             }
         }

@@ -182,7 +182,7 @@ impl Provider {
                     return Ok(tokens);
                 }
                 Err(error @ (Error::ClientRejected(_) | Error::Refused { .. })) => {
-                    errors.push(error)
+                    errors.push(error);
                 }
                 Err(error @ Error::CodeRejected(_)) => {
                     // An earlier attempt may have used up the code, so the next login starts here.

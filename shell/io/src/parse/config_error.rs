@@ -11,9 +11,9 @@ pub struct ConfigError {
     /// Another key that the message tells the user to set.
     pub(crate) related_key: Option<&'static str>,
     /// The value that has the error, if the key can have several.
-    pub(crate) value: Option<String>,
+    pub(crate) value: Option<Box<str>>,
     /// The place in a file, as `file:line:column`.
-    pub(crate) location: Option<String>,
+    pub(crate) location: Option<Box<str>>,
     message: Message,
 }
 
@@ -62,7 +62,7 @@ impl ConfigError {
     }
 
     pub(crate) fn at(self, location: String) -> Self {
-        Self { location: Some(location), ..self }
+        Self { location: Some(location.into()), ..self }
     }
 
     /// Completes a relative key with its section, such as `proxy.tls.`.

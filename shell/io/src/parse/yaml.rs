@@ -151,7 +151,9 @@ impl Node {
             }
             Value::List(items) => items.iter_mut().for_each(|item| item.copy_literals(source)),
             Value::Map(fields) => {
-                fields.iter_mut().for_each(|field| field.node.copy_literals(source))
+                for field in fields {
+                    field.node.copy_literals(source);
+                }
             }
         }
     }
