@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn configuration_is_read_only_once_it_is_complete() {
         let file = std::env::temp_dir().join(format!("pico-complete-{}", std::process::id()));
-        let load = || FileWatch::before_first_load(Vec::new()).poll(|| read_cached(&file));
+        let load = || FileWatch::new(Vec::new()).poll(|| read_cached(&file));
         fs::write(&file, "text").unwrap();
         assert_eq!(load(), None);
 

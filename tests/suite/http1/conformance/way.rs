@@ -39,7 +39,8 @@ impl Way {
     pub(crate) fn over_a_link(change: impl Fn(&mut NodeConfig)) -> Self {
         let mut way = Self::over(server::Cluster::with(&[1, 1], change));
         way.cluster.route(0, "a", 1);
-        way.pump();
+        // Gossip must announce the route too, or it would have nothing to withdraw.
+        way.pass(Duration::from_millis(100));
         way
     }
 

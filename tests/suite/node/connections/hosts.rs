@@ -84,7 +84,9 @@ fn with_a_public_url_every_foreign_host_becomes_the_public_host() {
 #[test]
 fn with_a_public_url_only_a_local_client_passes_on_a_name_under_localhost() {
     const LOCAL: &str = "127.0.0.1:5";
-    let site = &mut deploy(|_| {});
+    let site = &mut deploy(|config| {
+        config.public_url = PublicUrl::parse("https://*.example.com:8443");
+    });
     for host in ["acme-blog.localhost", "acme-blog.acme-wiki.LOCALHOST.:8443"] {
         assert_becomes(site, host, BLOG, false);
         let head = format!("GET / HTTP/1.1\r\nhost: {host}\r\n");
