@@ -92,10 +92,11 @@ fn draining_node_waits_for_dead_agents_only_until_their_tunnels_time_out() {
 
 #[test]
 fn node_that_restarts_last_regains_tunnels_behind_several_addresses() {
-    let run = until_heal(scenario("rolling-addresses", &[]));
+    // At the scenario's own end, agents are still moving.
+    let run = until_heal(scenario("rolling-addresses", &["heal=110s"]));
     for node in run.instances.alive().filter_map(|instance| run.node(instance)) {
         let upstreams = node.routes().entries().flat_map(|(_, upstreams)| upstreams);
         let held = upstreams.filter(|upstream| !upstream.place.is_remote()).count();
-        assert!((25..=65).contains(&held), "{held} of 150 tunnels");
+        assert!((30..=60).contains(&held), "{held} of 150 tunnels");
     }
 }

@@ -95,7 +95,9 @@ fn port_carries_tcp_and_udp_until_it_is_deleted(on: &'static Runtime) {
 }
 
 fn agent_with_only_an_invite_gets_its_port_from_a_server_with_a_private_ca(on: &'static Runtime) {
-    let (host, _server, _laptop, port) = set_up(on, "ports-invite", "");
+    let host = Machine::new(on, "ports-invite-host");
+    let port = reserved_address();
+    let _server = ready(host.serve("localhost", &format!("{STATE}proxy.ports: {}", port.port())));
     let invite = host.run("invite bob").ok();
     let job = Machine::new(on, "ports-invite-job");
     let mut command = job.command("tcp 9 --name game --public-port --json");

@@ -265,7 +265,9 @@ fn nodes_agree_on_the_machine_of_a_generated_name() {
     for (head_start, holder) in [(2, 0), (0, 1)] {
         let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
         let first = reporting(&mut cluster.nodes[0], "", ("X-Pico-Machine", "2"));
-        cluster.pass(SECOND * head_start);
+        if head_start > 0 {
+            cluster.pass(SECOND * head_start);
+        }
         let mut agents = [first, reporting(&mut cluster.nodes[1], "", ("X-Pico-Machine", "1"))];
         for _ in 0..3 {
             cluster.pass(SECOND);
