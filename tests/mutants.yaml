@@ -499,7 +499,7 @@
   file: core/src/node/control_plane/confirmations.rs
   find: "records.is_stored(receipt.sequence).is_some()"
   replace: "true"
-  killed-by: { simulator: run --scenario stored-revocations }
+  killed-by: { simulator: replay ../found/revocations-while-one-disk-is-slow.yaml }
 - name: rule-change-spares-open-calls
   file: core/src/node/model/snapshot.rs
   find: "|| !new.rules.changes_since(&old.rules).is_empty()"
