@@ -431,7 +431,7 @@ impl ReadState {
 
 /// The maximum size of a `Data` action that merges small body pieces. Copying a few memory pages is
 /// cheaper than passing another action through every layer above.
-const MERGED_DATA_BYTES_MAX: usize = 4 * COPY_MAX;
+pub(crate) const MERGED_DATA_BYTES_MAX: usize = 4 * COPY_MAX;
 
 /// An empty action queue is deallocated if its capacity exceeds this number.
 const ACTIONS_CAPACITY_MAX: usize = 8;

@@ -24,5 +24,5 @@ pub mod server;
 
 pub use defect::{Cause, Defect, WORD_BYTES};
 
-pub(crate) use connection::{Activity, impl_protocol};
+pub(crate) use connection::{Activity, MERGED_DATA_BYTES_MAX, impl_protocol};
 pub(crate) use head::{percent_encode_non_ascii, put_response};

@@ -346,3 +346,7 @@ const TE_TRAILERS: &[u8] = b"trailers";
 /// Maximum total number of options in a head's `Connection` headers. Equal to the default of
 /// [`Limits::head_fields`](crate::Limits::head_fields).
 const CONNECTION_OPTIONS_MAX: usize = 100;
+
+/// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
+/// service from delaying its final response forever.
+pub(crate) const INTERIM_RESPONSES_MAX: usize = 1000;

@@ -1,11 +1,10 @@
 //! A common interface to the actions of the HTTP/2 client and server.
 
 use super::StreamId;
-use crate::basics::outbox::COPY_MAX;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::Fields;
-use crate::protocols::http1::impl_protocol;
+use crate::protocols::http1::{MERGED_DATA_BYTES_MAX, impl_protocol};
 
 /// Constructors and accessors for the actions that the client and the server share.
 pub(super) trait CommonAction: PartialEq {
@@ -100,7 +99,3 @@ pub(super) fn push_written<A: CommonAction>(actions: &mut VecDeque<A>, id: Strea
         _ => actions.push_back(A::written(id, count)),
     }
 }
-
-/// The maximum size of a `Data` action that merges small body pieces. Copying a few memory pages is
-/// cheaper than passing another action through every layer above.
-const MERGED_DATA_BYTES_MAX: usize = 4 * COPY_MAX;

@@ -320,7 +320,7 @@ impl Machine {
         let mut head = section.into_response()?;
         if head.status.is_informational() {
             stream.interim_count += 1;
-            if end || stream.interim_count > INTERIM_RESPONSES_MAX {
+            if end || stream.interim_count > rules::INTERIM_RESPONSES_MAX {
                 return Err(ParseError::Malformed("interim responses end the stream or never end"));
             }
             self.conn.actions.push_back(Action::Response { stream: id, head, end });
@@ -420,8 +420,7 @@ impl crate::Machine for Machine {
                 Timeout::Read => Reason::UpstreamTimeout,
                 Timeout::Write | Timeout::Linger => Reason::WriteTimeout,
             };
-            self.conn.reset_stream(id, ErrorCode::Cancel);
-            self.conn.fail_stream_if_open(id, reason, true);
+            self.conn.reset_and_fail(id, ErrorCode::Cancel, reason);
             self.conn.advance(Activity::NoProgress);
         }
     }
@@ -434,7 +433,3 @@ impl crate::Machine for Machine {
         self.conn.deadline()
     }
 }
-
-/// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
-/// service from delaying its final response forever.
-const INTERIM_RESPONSES_MAX: usize = 1000;

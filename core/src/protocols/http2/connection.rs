@@ -250,8 +250,7 @@ impl<A: CommonAction> Connection<A> {
         if written.is_ok() {
             return self.sender.mark_ready(id);
         }
-        self.reset_stream(id, ErrorCode::Internal);
-        self.fail_stream_if_open(id, Reason::BadResponse, true);
+        self.reset_and_fail(id, ErrorCode::Internal, Reason::BadResponse);
     }
 
     /// Returns the stream unless it is unknown or closed.

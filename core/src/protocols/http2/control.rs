@@ -207,8 +207,7 @@ impl<A: CommonAction> Connection<A> {
         id: StreamId,
         code: ErrorCode,
     ) -> Result<(), ErrorCode> {
-        self.reset_stream(id, code);
-        self.fail_stream_if_open(id, self.reason_for(code), true);
+        self.reset_and_fail(id, code, self.reason_for(code));
         self.charge_reset_budget()
     }
 

@@ -66,6 +66,12 @@ impl<A: CommonAction> Connection<A> {
         }
     }
 
+    /// Resets a stream at the peer, and reports its failure to the parent.
+    pub(super) fn reset_and_fail(&mut self, id: StreamId, code: ErrorCode, reason: Reason) {
+        self.reset_stream(id, code);
+        self.fail_stream_if_open(id, reason, true);
+    }
+
     /// Sends the queued `RST_STREAM` frames of canceled requests, until a batch is full and must be
     /// acknowledged by the server.
     pub(super) fn send_pending_resets(&mut self) {

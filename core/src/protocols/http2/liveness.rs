@@ -68,8 +68,7 @@ impl<A: CommonAction> Connection<A> {
             LivenessState::Unresponsive => {
                 let streams = self.streams.iter().filter(|(_, stream)| is_grpc_stream(stream));
                 for id in streams.map(|(id, _)| *id).collect::<Vec<StreamId>>() {
-                    self.reset_stream(id, ErrorCode::Cancel);
-                    self.fail_stream_if_open(id, Reason::HeartbeatTimeout, true);
+                    self.reset_and_fail(id, ErrorCode::Cancel, Reason::HeartbeatTimeout);
                 }
             }
         }

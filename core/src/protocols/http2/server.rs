@@ -353,8 +353,7 @@ impl Machine {
     fn refuse(&mut self, id: StreamId, reason: Reason) {
         let Some(stream) = self.conn.streams.get_mut(&id) else { return };
         if stream.has_final_response {
-            self.conn.reset_stream(id, ErrorCode::Cancel);
-            return self.conn.fail_stream_if_open(id, reason, true);
+            return self.conn.reset_and_fail(id, ErrorCode::Cancel, reason);
         }
         stream.incoming.discard();
         self.conn.actions.push_back(Action::Malformed(id, reason));
@@ -379,8 +378,7 @@ impl Machine {
         stream.has_final_response = true;
         if switches {
             if stream.upgrade != Upgrade::Offered {
-                self.conn.reset_stream(id, ErrorCode::Internal);
-                return self.conn.fail_stream_if_open(id, Reason::BadResponse, true);
+                return self.conn.reset_and_fail(id, ErrorCode::Internal, Reason::BadResponse);
             }
             stream.upgrade = Upgrade::Accepted;
             // Disable the body timeout, because a WebSocket client may only listen.
@@ -403,8 +401,7 @@ impl Machine {
             stream.incoming.discard();
         }
         if stream.outgoing.begin(length, end).is_err() {
-            self.conn.reset_stream(id, ErrorCode::Internal);
-            return self.conn.fail_stream_if_open(id, Reason::BadResponse, true);
+            return self.conn.reset_and_fail(id, ErrorCode::Internal, Reason::BadResponse);
         }
         self.put_head(id, head, head.status, end);
         if end {
@@ -521,8 +518,7 @@ impl crate::Machine for Machine {
                 Timeout::Read => self.refuse(id, Reason::BodyTimeout),
                 Timeout::Linger => self.conn.reset_stream(id, ErrorCode::NoError),
                 Timeout::Write => {
-                    self.conn.reset_stream(id, ErrorCode::Cancel);
-                    self.conn.fail_stream_if_open(id, Reason::WriteTimeout, true);
+                    self.conn.reset_and_fail(id, ErrorCode::Cancel, Reason::WriteTimeout);
                 }
             }
             self.conn.schedule_stream_timeout(id);

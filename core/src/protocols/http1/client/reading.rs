@@ -112,7 +112,7 @@ impl Machine {
 
     fn on_interim_response(&mut self, head: ResponseHead) {
         self.exchange.interim_count += 1;
-        if self.exchange.interim_count > INTERIM_RESPONSES_MAX {
+        if self.exchange.interim_count > rules::INTERIM_RESPONSES_MAX {
             return self.reject_response(Defect::for_response(Cause::Interim));
         }
         self.exchange.awaits_continue &= head.status != StatusCode::CONTINUE;
@@ -162,7 +162,3 @@ impl Machine {
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });
     }
 }
-
-/// Maximum number of interim responses per request. It is far above any legitimate use, and stops a
-/// service from delaying its final response forever.
-const INTERIM_RESPONSES_MAX: usize = 1000;
