@@ -17,7 +17,7 @@ use crate::basics::seed::Rng;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::TimerQueue;
 use crate::basics::unix_time::UnixTime;
-use crate::interface::host::{self, Action, Event, Fault, Interest, Transport};
+use crate::interface::host::{self, Action, Address, Event, Fault, Interest, Transport};
 use crate::interface::limit_hits::LimitHits;
 use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
@@ -207,6 +207,10 @@ impl Io {
         if let Some(event) = self.limit_hits.report(self.clock.now(), limit, endpoint) {
             self.log(event);
         }
+    }
+
+    pub(super) fn send_message(&mut self, to: Address, message: Message) {
+        self.actions.push_back(Action::Letter { to, letter: message });
     }
 
     pub(super) fn push_action(&mut self, action: Action<Message>) {

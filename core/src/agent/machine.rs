@@ -180,10 +180,7 @@ impl AgentMachine {
         self.tunnels.groups().add_to_status(&mut status, &uncounted);
         self.listeners.add_to_status(&mut status, &uncounted);
         self.calls.add_to_status(&mut status);
-        self.io.push_action(Action::Letter {
-            to: Address::Node,
-            letter: Message::Status(worker, status),
-        });
+        self.io.send_message(Address::Node, Message::Status(worker, status));
     }
 
     /// Continues the calls that waited for a password check.

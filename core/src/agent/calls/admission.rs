@@ -21,7 +21,6 @@ use crate::basics::id::{ConnId, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
-use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::interface::log_event::Refuser;
 use crate::interface::resource_limit::ResourceLimit;
@@ -194,11 +193,7 @@ impl CallContext<'_> {
             CheckStatus::Decided(decision) => return self.on_password_checked(id, decision),
             CheckStatus::Waiting(Some(check)) => {
                 self.io.timers.schedule(Timer::PasswordCheck, Some(check.deadline));
-                let message = Message::CheckPassword(check);
-                self.io.push_action(Action::Letter {
-                    to: Recipient::Passwords.address(),
-                    letter: message,
-                });
+                self.io.send_message(Recipient::Passwords.address(), Message::CheckPassword(check));
             }
             CheckStatus::Waiting(None) => {}
         }

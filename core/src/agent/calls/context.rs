@@ -134,26 +134,27 @@ impl<'a> CallContext<'a> {
 
     /// Aborts a call and sends a reset to the server.
     pub(crate) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
-        self.send_to_server(id, StreamEvent::Reset(Reset { reason, started }));
+        self.send_reset(id, reason, started);
         self.finish(id, Some(reason));
     }
 
     /// Ends a call that has only asked for a UDP session, which the agent does not have. That is
     /// neither a request nor a failure, so the call is not logged or counted.
     pub(crate) fn decline(&mut self, id: CallId) {
-        let reset = Reset { reason: Reason::NoUpstream, started: false };
-        self.send_to_server(id, StreamEvent::Reset(reset));
+        self.send_reset(id, Reason::NoUpstream, false);
         self.calls.remove(id);
     }
 
     /// Ends a TCP call whose service has reset its connection. The node gets the reason that all
     /// versions know, and translates it.
     pub(crate) fn on_service_reset(&mut self, id: CallId) {
-        self.send_to_server(
-            id,
-            StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }),
-        );
+        self.send_reset(id, Reason::ConnectionLost, true);
         self.finish(id, Some(Reason::ServiceReset));
+    }
+
+    /// Sends a reset to the server, without finishing the call.
+    pub(crate) fn send_reset(&mut self, id: CallId, reason: Reason, started: bool) {
+        self.send_to_server(id, StreamEvent::Reset(Reset { reason, started }));
     }
 
     /// Sends a stream event for a call to the server.

@@ -10,7 +10,6 @@ use crate::agent::services::{Route, Services};
 use crate::basics::id::StreamId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::ResponseProgress;
@@ -55,10 +54,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
         })
     });
     let Some(call) = call else {
-        return cx.io.push_action(Action::Letter {
-            to: Recipient::Inspector.address(),
-            letter: Message::ReplayRefused(ids.id),
-        });
+        return cx.io.send_message(Recipient::Inspector.address(), Message::ReplayRefused(ids.id));
     };
     if cx.calls.replays.len() >= REPLAYS_MAX
         && let Some(oldest) = cx.calls.replays.front().copied()

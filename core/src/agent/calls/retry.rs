@@ -8,7 +8,6 @@ use crate::agent::settings::describe_unix_socket_fault;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
-use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::ResponseProgress;
 
 impl CallContext<'_> {
@@ -87,7 +86,7 @@ impl CallContext<'_> {
             .get_mut(id)
             .is_some_and(|call| self.listeners.is_route_backend(call.route.backend));
         let reason = if is_route { Reason::RouteUnreachable } else { Reason::ServiceUnreachable };
-        self.send_to_server(id, StreamEvent::Reset(Reset { reason, started }));
+        self.send_reset(id, reason, started);
         self.finish(id, Some(Reason::ServiceUnreachable));
     }
 
@@ -117,10 +116,7 @@ impl CallContext<'_> {
         {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
             // failure of the tunnel rather than of the service.
-            self.send_to_server(
-                id,
-                StreamEvent::Reset(Reset { reason: Reason::UpstreamTimeout, started }),
-            );
+            self.send_reset(id, Reason::UpstreamTimeout, started);
             self.finish(id, Some(reason));
         } else if call.response_progress < ResponseProgress::HeadersSent {
             // Report `BadResponse`, unless the request's own framing caused the failure.

@@ -16,7 +16,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::to_u64;
-use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{Fields, ResponseHead};
 use core::mem;
@@ -239,7 +238,7 @@ impl Recorder {
         self.last_sent_at = io.now();
         self.batch_bytes_remaining = self.options.batch_bytes_max;
         let message = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
-        io.push_action(Action::Letter { to: Recipient::Inspector.address(), letter: message });
+        io.send_message(Recipient::Inspector.address(), message);
     }
 
     /// Returns whether the rate limit allows a batch now. Sets the timer for the next token.

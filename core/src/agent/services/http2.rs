@@ -415,20 +415,16 @@ impl Http2Connections {
                     }
                 }
                 Some(client::Action::Finished(stream)) => {
-                    shared
-                        .calls
-                        .remove(&stream)
-                        .into_iter()
-                        .for_each(|id| cx.stop_request_body(id));
+                    if let Some(id) = shared.calls.remove(&stream) {
+                        cx.stop_request_body(id);
+                    }
                 }
                 Some(client::Action::Failed {
                     stream, reason: Reason::HeartbeatTimeout, ..
                 }) => {
-                    shared
-                        .calls
-                        .remove(&stream)
-                        .into_iter()
-                        .for_each(|id| cx.fail_unresponsive(id));
+                    if let Some(id) = shared.calls.remove(&stream) {
+                        cx.fail_unresponsive(id);
+                    }
                 }
                 Some(client::Action::Failed { stream, reason, started }) => {
                     let Some(id) = shared.calls.remove(&stream) else { continue };

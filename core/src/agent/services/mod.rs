@@ -329,9 +329,8 @@ impl Services {
 
     /// Resets a call at both the server and the service.
     pub(super) fn abort(&mut self, cx: &mut CallContext<'_>, id: CallId, reason: Reason) {
-        let reset = Reset { reason, started: true };
-        cx.send_to_server(id, StreamEvent::Reset(reset));
-        self.on_stream_event(cx, id, StreamEvent::Reset(reset));
+        cx.send_reset(id, reason, true);
+        self.on_stream_event(cx, id, StreamEvent::Reset(Reset { reason, started: true }));
     }
 
     /// Adds the data that a connection holds to `buffers`, for the memory budget.

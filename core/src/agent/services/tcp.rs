@@ -17,7 +17,7 @@ use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Digest, DurationHeaderName, Grant, Request, Ticket};
-use crate::protocols::rpc::{Reset, StreamEvent};
+use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::{self, Stream};
 
@@ -115,11 +115,7 @@ impl TcpConnections {
         let own = self.disconnected_forwarders.iter().filter(|(_, address)| **address == client);
         for conn in own.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.disconnected_forwarders.remove(&conn);
-            if let Some(session) = self
-                .conns
-                .get_mut(conn)
-                .and_then(|connection| connection.resumable_session.as_mut())
-            {
+            if let Some(session) = self.session_mut(conn) {
                 session.machine.shorten_suspension(io.now());
                 io.mark_dirty(conn);
             }
@@ -155,14 +151,17 @@ impl TcpConnections {
             return session.machine.detach_call(cx.io.now(), Reason::Forbidden);
         }
         if let Some(old) = current.replace(id) {
-            let reset = Reset { reason: ResumeReason::MovedToNewCall.to_wire(), started: true };
-            cx.send_to_server(old, StreamEvent::Reset(reset));
+            cx.send_reset(old, ResumeReason::MovedToNewCall.to_wire(), true);
             cx.finish(old, None);
         }
         if let Some(call) = cx.calls.get_mut(id) {
             call.route.conn_state = ServiceConnState::Open { conn, stream: 0 };
         }
         session.accept_call(cx, id);
+    }
+
+    fn session_mut(&mut self, conn: ConnId) -> Option<&mut Session> {
+        self.conns.get_mut(conn)?.resumable_session.as_deref_mut()
     }
 
     /// Iterates over the resumable connections of one listener, or of all listeners.
@@ -180,11 +179,7 @@ impl TcpConnections {
     /// Announces that those connections cannot be resumed anymore.
     pub(super) fn disable_resumption(&mut self, io: &mut Io, listener: Option<ListenerKey>) {
         for conn in self.resumable_conns(listener).collect::<Vec<_>>() {
-            if let Some(session) = self
-                .conns
-                .get_mut(conn)
-                .and_then(|connection| connection.resumable_session.as_mut())
-            {
+            if let Some(session) = self.session_mut(conn) {
                 session.machine.pin_to_call();
                 io.mark_dirty(conn);
             }
@@ -198,11 +193,7 @@ impl TcpConnections {
         listener: Option<ListenerKey>,
     ) {
         for conn in self.resumable_conns(listener).collect::<Vec<_>>() {
-            if let Some(session) = self
-                .conns
-                .get_mut(conn)
-                .and_then(|connection| connection.resumable_session.as_mut())
-            {
+            if let Some(session) = self.session_mut(conn) {
                 session.machine.detach_call(cx.io.now(), ResumeReason::ConnectionGone.to_wire());
             }
             self.poll(cx, conn);
