@@ -100,10 +100,10 @@ impl AccessView {
         &mut self,
         conn: ConnId,
         node: Option<InstanceId>,
-        is_supported: bool,
+        sends_reports: bool,
     ) {
         self.tunnels.reserve_exact(1);
-        self.tunnels.push(TunnelAccess { conn, node, sends_reports: is_supported, report: None });
+        self.tunnels.push(TunnelAccess { conn, node, sends_reports, report: None });
     }
 
     pub(super) fn remove_tunnel(&mut self, conn: ConnId) {

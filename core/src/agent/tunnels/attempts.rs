@@ -378,13 +378,8 @@ impl Tunnels {
     ) {
         self.group_mut(at).outage.record_failure(io.now(), why);
         let (endpoint, service) = self.group(at).endpoint_and_service_names();
-        io.log(LogEvent::Offline {
-            endpoint,
-            service,
-            server: self.describe_server(at),
-            why,
-            retry,
-        });
+        let server = self.describe_server(at);
+        io.log(LogEvent::Offline { endpoint, service, server, why, retry });
     }
 
     /// Describes the server for use in events: the address that was dialed, or the name if there is

@@ -14,7 +14,7 @@ use crate::protocols::protection::{ACCESS_REPORTS_HEADER, Protection, SharingTer
 pub(super) struct Introduction {
     /// The instance ID of the process, if the agent introduces itself to the nodes' history.
     instance: Option<u64>,
-    report_access: bool,
+    pub(super) report_access: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
     run: Option<AgentRun>,
@@ -46,9 +46,5 @@ impl Introduction {
         let yields = protection < Protection::Password;
         let is_displacement_final = yields && group.role != Some(Role::Fallback);
         SharingTerms { machine: self.machine, is_displacement_final, run: self.run }
-    }
-
-    pub(super) const fn asks_for_access_reports(&self) -> bool {
-        self.report_access
     }
 }

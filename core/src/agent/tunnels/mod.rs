@@ -167,7 +167,7 @@ impl Tunnels {
         let before = access.own_report();
         access.update(listener);
         let report = access.own_report();
-        if self.introduction.asks_for_access_reports() {
+        if self.introduction.report_access {
             if report != before {
                 for conn in self.uplinks.conns_for_listener(Some(key)) {
                     self.uplinks.send_access_report(io, conn, &report);
@@ -325,7 +325,7 @@ impl Tunnels {
             }
             UplinkEvent::Closed(why) => self.on_closed(io, at, conn, why),
         }
-        if self.introduction.asks_for_access_reports() {
+        if self.introduction.report_access {
             self.groups.report_access(io, at.listener);
         }
     }
@@ -368,16 +368,13 @@ impl Tunnels {
             // regular tunnel.
             self.registration_mut(at).is_extra_tunnel = false;
         }
-        if self.introduction.asks_for_access_reports() {
-            self.group_mut(at).access.add_tunnel(
-                conn,
-                instance,
-                answer.get(ACCESS_REPORTS_HEADER).is_some(),
-            );
+        let sends_reports = answer.get(ACCESS_REPORTS_HEADER).is_some();
+        if self.introduction.report_access {
+            self.group_mut(at).access.add_tunnel(conn, instance, sends_reports);
         }
         self.uplinks.open_tunnel(io, conn);
         let report = self.group(at).access.own_report();
-        if answer.get(ACCESS_REPORTS_HEADER).is_some() && !report.restrictions.is_empty() {
+        if sends_reports && !report.restrictions.is_empty() {
             self.uplinks.send_access_report(io, conn, &report);
         }
     }
@@ -389,29 +386,16 @@ impl Tunnels {
                 self.registration_mut(at).rejected_token_generation = Some(generation);
                 self.on_dial_failed(io, at, conn, failure);
             }
+            Verdict::Reject { .. } if self.registration(at).conn() != Some(conn) => {}
+            // The registration ends for good, and so does its listener unless another is active.
             Verdict::Reject { status, code } => {
-                self.reject_registration(io, at, conn, status, code);
+                self.set_stage(io, at, Stage::Ended);
+                if self.group(at).others(at).all(Registration::is_inactive) {
+                    self.groups.deactivate(at.listener, ListenerState::Rejected);
+                    let (endpoint, service) = self.group(at).endpoint_and_service_names();
+                    io.log(LogEvent::Rejected { endpoint, service, status, code });
+                }
             }
-        }
-    }
-
-    /// Ends a registration for good, and its listener unless another registration is active.
-    fn reject_registration(
-        &mut self,
-        io: &mut Io,
-        at: RegistrationId,
-        conn: ConnId,
-        status: u16,
-        code: String,
-    ) {
-        if self.registration(at).conn() != Some(conn) {
-            return;
-        }
-        self.set_stage(io, at, Stage::Ended);
-        if self.group(at).others(at).all(Registration::is_inactive) {
-            self.groups.deactivate(at.listener, ListenerState::Rejected);
-            let (endpoint, service) = self.group(at).endpoint_and_service_names();
-            io.log(LogEvent::Rejected { endpoint, service, status, code });
         }
     }
 

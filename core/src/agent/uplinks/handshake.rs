@@ -20,11 +20,11 @@ use crate::protocols::{rpc, tcp, udp};
 #[derive(Debug)]
 pub(super) struct Handshaker {
     prefix: String,
-    authority: String,
+    pub(super) authority: String,
     identity: rpc::Identity,
     token: Option<BearerToken>,
     /// The generation of the current token: how many times the token has been replaced.
-    token_generation: usize,
+    pub(super) token_generation: usize,
     seed: Seed,
     started: Instant,
     /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
@@ -95,14 +95,6 @@ impl Handshaker {
         }
         self.token_generation += 1;
         Some(auth::Token::new(self.token.insert(token).0.as_bytes()))
-    }
-
-    pub(super) fn authority(&self) -> &str {
-        &self.authority
-    }
-
-    pub(super) const fn token_generation(&self) -> usize {
-        self.token_generation
     }
 
     pub(super) fn resumption_key(&self, listener: ListenerKey) -> Secret {

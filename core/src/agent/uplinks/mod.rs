@@ -99,11 +99,11 @@ impl Uplinks {
 
     /// Returns the server's host and port.
     pub(super) fn authority(&self) -> &str {
-        self.handshaker.authority()
+        &self.handshaker.authority
     }
 
     pub(super) const fn token_generation(&self) -> usize {
-        self.handshaker.token_generation()
+        self.handshaker.token_generation
     }
 
     pub(super) const fn is_paused(&self) -> bool {

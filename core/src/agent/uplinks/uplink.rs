@@ -112,7 +112,7 @@ impl Uplink {
         self.tcp = tcp.is_some();
         self.account = Account::for_party(endpoint.as_bytes());
         self.deadline = Some(io.now() + io.limits.handshake_timeout);
-        self.token_generation = handshaker.token_generation();
+        self.token_generation = handshaker.token_generation;
         self.stage = Stage::Opening(DialProgress::Upgrading(Box::new(handshake)));
     }
 
