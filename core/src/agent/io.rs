@@ -297,10 +297,9 @@ impl Io {
 
     /// Asks the driver to open a connection. Returns the deadline of the connect timeout.
     pub(super) fn dial(&mut self, conn: ConnId, to: SocketAddr, transport: Transport) -> Instant {
-        let interest = Interest::default();
         let plain = transport == Transport::Plain || InProcess::index_of(transport).is_some();
         let socket = Socket {
-            interest,
+            interest: Interest::default(),
             is_dirty: false,
             awaits_measurement: false,
             scheduled_deadline: None,

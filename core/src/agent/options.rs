@@ -254,12 +254,11 @@ pub enum ForwardedHost {
 impl ListenerOptions {
     /// Creates options with the defaults: plain TCP, the client's `Host` header and no access rule.
     pub fn new(endpoint: EndpointId, service: Service) -> Self {
-        let host_header = HostHeader::Keep;
         Self {
             endpoint,
             service,
             in_process: None,
-            host_header,
+            host_header: HostHeader::Keep,
             transport: Transport::Plain,
             protocol: None,
             rule: None,

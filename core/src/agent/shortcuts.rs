@@ -162,13 +162,11 @@ impl Shortcuts {
             // the owning node's other tunnels have shortcuts too.
             *until = io.now() + MIN_LIFETIME;
         } else if may_add && known.is_none() {
-            let header = ShortcutHeader { entry_node, owning_node };
-            let stage = Stage::Resolving;
             self.all.push(Shortcut {
                 offering_tunnel: tunnel,
-                header,
+                header: ShortcutHeader { entry_node, owning_node },
                 dial_attempts: 0,
-                stage,
+                stage: Stage::Resolving,
                 reported_open: None,
             });
             io.dns_cache.remove_waiter(tunnels.server_name_id(), Waiter::Shortcuts);

@@ -118,10 +118,9 @@ impl Recorder {
         self.batch
             .updates
             .insert(self.captured_call_count, Update { start: Some(Box::new(start)), progress });
-        let number = self.captured_call_count;
         let left = self.options.body_bytes_max;
         let tap = CallCapture {
-            sequence_number: number,
+            sequence_number: self.captured_call_count,
             request_bytes_remaining: left,
             response_bytes_remaining: left,
             is_replay,

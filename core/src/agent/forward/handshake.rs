@@ -72,16 +72,14 @@ impl Handshake {
         let limits = Arc::clone(&io.limits);
         let deadline = now + ticket.map_or(limits.handshake_timeout, |_| RESUME_TIMEOUT);
         let machine = ClientHandshake::for_tcp(now, &mut io.rng, &host, &target, &fields, limits);
-        let machine = Box::new(machine);
-        let is_resumption = ticket.is_some();
         Self {
             conn,
             started: now,
             deadline,
             address,
             sequence_number: number,
-            is_resumption,
-            machine,
+            is_resumption: ticket.is_some(),
+            machine: Box::new(machine),
             failure: None,
         }
     }

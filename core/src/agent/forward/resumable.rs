@@ -339,13 +339,11 @@ impl ResumableConnection {
     fn suspend(&mut self, io: &mut Io, failure: Failure) -> &mut Suspension {
         self.suspension.get_or_insert_with(|| {
             io.reports.push_back(Report::Suspended(self.peer, failure.clone()));
-            let since = io.now();
-            let was_silent = failure == SILENCE_FAILURE;
             Suspension {
-                since,
+                since: io.now(),
                 attempts: 0,
                 denied_at: None,
-                was_silent,
+                was_silent: failure == SILENCE_FAILURE,
                 agent_replaced_at: None,
                 failure,
             }

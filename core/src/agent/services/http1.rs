@@ -371,15 +371,12 @@ impl Http1Connections {
             local.idle_timeout = self.limits.idle_timeout;
         }
         local.deadline = Some(now + local.idle_timeout);
-        let Conn {
-            service, backend, bound_client_id: client, bound_peer: peer, auth_bound, ..
-        } = **local;
-        if !lasts || auth_bound && client.is_none() {
+        let Conn { service, backend, bound_client_id, bound_peer, auth_bound, .. } = **local;
+        if !lasts || auth_bound && bound_client_id.is_none() {
             self.close(cx.io, conn);
             return;
         }
-        let idle =
-            IdleConn { conn, backend, bound_client_id: client, bound_peer: peer, since: now };
+        let idle = IdleConn { conn, backend, bound_client_id, bound_peer, since: now };
         if let Some(old) = self.pools.entry(service).or_default().put(idle, self.limits.pool_idle) {
             self.close(cx.io, old);
         }

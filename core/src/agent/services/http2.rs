@@ -294,10 +294,9 @@ impl Http2Connections {
             DialStep::AwaitLookup => {}
             DialStep::Dial(conn, to) => {
                 let deadline = Some(cx.io.dial_service(conn, route.service, to, route.transport));
-                let peer = route.is_in_process().then_some(to);
                 let shared = Conn {
                     backend,
-                    peer,
+                    peer: route.is_in_process().then_some(to),
                     http: None,
                     calls: BTreeMap::new(),
                     has_carried_call: false,

@@ -52,23 +52,15 @@ pub(super) enum DialStep {
 impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
     pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
-        let transport = backend.in_process_transport.or(http2).unwrap_or(backend.transport);
-        let path = ServiceConnState::Resolving { stale: None };
-        let http2 = http2.is_some();
-        let tcp = listener.tcp.is_some_and(|tcp| !tcp.udp);
-        let Backend { key, service, .. } = backend;
-        let udp = listener.tcp.is_some_and(|tcp| tcp.udp);
-        let key = *key;
-        let service = *service;
         Self {
-            listener: key.listener,
-            backend: key,
-            http2,
-            tcp,
-            udp,
-            service,
-            transport,
-            conn_state: path,
+            listener: backend.key.listener,
+            backend: backend.key,
+            http2: http2.is_some(),
+            tcp: listener.tcp.is_some_and(|tcp| !tcp.udp),
+            udp: listener.tcp.is_some_and(|tcp| tcp.udp),
+            service: backend.service,
+            transport: backend.in_process_transport.or(http2).unwrap_or(backend.transport),
+            conn_state: ServiceConnState::Resolving { stale: None },
         }
     }
 

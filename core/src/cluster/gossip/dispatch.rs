@@ -294,19 +294,15 @@ impl Machine {
             Some(_) => DATAGRAM_MAX,
             None => super::SYNC_BYTES_MAX,
         };
-        let recipient = to;
-        let start = bytes.len();
-        let datagrams_remaining = REPLY_DATAGRAMS;
-        let scans_left = FULL_SCANS_PER_PACKET;
         PacketBuilder {
             to,
-            encrypted_for: recipient,
+            encrypted_for: to,
             addr,
+            header_len: bytes.len(),
             bytes,
             max_bytes,
-            header_len: start,
-            datagrams_remaining,
-            full_scans_remaining: scans_left,
+            datagrams_remaining: REPLY_DATAGRAMS,
+            full_scans_remaining: FULL_SCANS_PER_PACKET,
         }
     }
 
@@ -371,13 +367,11 @@ impl Machine {
     pub(super) fn piggyback_updates(&mut self, packet: &mut PacketBuilder) {
         let stored = self.members.record_of_instance(packet.to);
         if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
-            let instance = packet.to;
-            let by = self.local_member.boot;
             let claim = StateUpdate {
-                boot: instance,
+                boot: packet.to,
                 incarnation: stored.incarnation,
                 state: stored.state,
-                by,
+                by: self.local_member.boot,
             };
             let before = packet.bytes.len();
             Message::StateUpdate(claim).put(&mut packet.bytes);

@@ -163,13 +163,12 @@ impl Machine {
     ) {
         let instance = member.boot;
         let generation = member.generation;
-        let addr = member.addr;
         if (generation, instance) > (self.local_member.generation, self.local_member.boot) {
             if self.join.duplicate_check.is_none() && !self.join.superseded {
                 self.join.duplicate_check = Some(DuplicateCheck {
                     instance,
                     generation,
-                    addr,
+                    addr: member.addr,
                     attempts_remaining: DUPLICATE_CHECK_ATTEMPTS,
                 });
                 self.ping_duplicate();

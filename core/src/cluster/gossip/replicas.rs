@@ -48,18 +48,13 @@ pub(super) struct Entry {
 
 impl Default for Replicas {
     fn default() -> Self {
-        let entries_max = FetchLimits::ENTRIES;
-        let lagging = BTreeSet::new();
-        let retries_exhausted = BTreeSet::new();
-        let fetches = BTreeMap::new();
-        let queued_fetches = BTreeMap::new();
         Self {
-            entries_max,
+            entries_max: FetchLimits::ENTRIES,
             all: Table::default(),
-            lagging,
-            retries_exhausted,
-            fetches,
-            queued_fetches,
+            lagging: BTreeSet::new(),
+            retries_exhausted: BTreeSet::new(),
+            fetches: BTreeMap::new(),
+            queued_fetches: BTreeMap::new(),
         }
     }
 }
@@ -67,9 +62,8 @@ impl Default for Replicas {
 impl Replicas {
     pub(super) fn add(&mut self, instance: InstanceId) {
         if !self.all.contains(instance) {
-            let replica = Replica::new(RingLimits::default());
             let entry = Entry {
-                replica,
+                replica: Replica::new(RingLimits::default()),
                 request_deadline: None,
                 target_sequence: 0,
                 stalled_retries: 0,

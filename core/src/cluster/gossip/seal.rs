@@ -71,11 +71,9 @@ impl Cipher {
         for chunk in nonce.chunks_exact_mut(8).take(NONCE_PREFIX_BYTES / 8) {
             chunk.copy_from_slice(&rng.next_u64().to_be_bytes());
         }
-        let keyring = keyring.clone();
-        let cluster = String::from(cluster);
         Some(Self {
-            keyring,
-            cluster,
+            keyring: keyring.clone(),
+            cluster: String::from(cluster),
             local_instance,
             nonce,
             replay_windows: ReplayWindows::default(),

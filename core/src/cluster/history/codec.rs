@@ -136,7 +136,7 @@ impl Log {
 
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let mut from = Reader::new(value)?;
-        let horizon = from.read_varint()?;
+        let trimmed_until = from.read_varint()?;
         let notification = from.read_list(Notification::decode)?.pop();
         let nodes = from.read_list(|from| from.id().map(InstanceId))?;
         let agents = from.read_list(|from| Agent::decode(from).map(Arc::new))?;
@@ -145,12 +145,8 @@ impl Log {
             let agent = Arc::clone(from.read_indexed(&agents)?);
             Entry::decode(from, node, agent)
         })?;
-        Some(Self {
-            entries,
-            trimmed_until: horizon,
-            notification,
-            epoch: from.read_varint().unwrap_or(0),
-        })
+        let epoch = from.read_varint().unwrap_or(0);
+        Some(Self { entries, trimmed_until, notification, epoch })
     }
 }
 

@@ -194,13 +194,11 @@ impl Log {
             entry.errors = outage.errors;
         } else {
             let entry = by.new_entry(Kind::Outage, Arc::clone(agent));
-            let end = Some(by.now);
-            let errors = outage.errors;
             self.entries.push(Entry {
                 first_started_at: start,
                 last_started_at: start,
-                end,
-                errors,
+                end: Some(by.now),
+                errors: outage.errors,
                 ..entry
             });
         }

@@ -53,19 +53,16 @@ pub(crate) struct VersionVector(Vec<(u32, u32)>);
 impl<T: Object> Entry<T> {
     /// Returns the entry of `key`. A key that has never been written has an entry without an object.
     pub(crate) fn read(records: &records::Machine, key: &str) -> Self {
-        records.record(T::KIND, key.as_bytes()).and_then(Self::decode).unwrap_or_else(|| {
-            let seen = VersionVector::default();
-            Self {
-                generation: 0,
-                seen,
-                created: 0,
-                updated: 0,
-                deleted: 0,
-                disconnected: None,
-                etag: None,
-                http_only: false,
-                object: None,
-            }
+        records.record(T::KIND, key.as_bytes()).and_then(Self::decode).unwrap_or_else(|| Self {
+            generation: 0,
+            seen: VersionVector::default(),
+            created: 0,
+            updated: 0,
+            deleted: 0,
+            disconnected: None,
+            etag: None,
+            http_only: false,
+            object: None,
         })
     }
 

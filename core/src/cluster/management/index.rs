@@ -104,14 +104,13 @@ impl Index {
             // An edited backup can list `*` as an endpoint, which must not cover other tenants' names.
             let plain_names = object.as_ref()?.patterns().any(|pattern| pattern == "*");
             let Credential { hash, expires, issued, created_by, .. } = object?;
-            let issued = issued.unwrap_or(created);
             Some(ActiveCredential {
                 hash,
                 scope,
                 endpoints,
                 plain_names,
                 created,
-                issued,
+                issued: issued.unwrap_or(created),
                 expires,
                 created_by,
             })

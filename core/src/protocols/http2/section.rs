@@ -56,11 +56,9 @@ pub(super) struct RequestLine(Method, Span);
 impl Section {
     /// Creates an empty section with capacity for `count` fields and `bytes` bytes.
     pub(super) fn with_capacity(count: usize, bytes: usize) -> Self {
-        let fields = Fields::with_capacity(count, bytes);
-        let pseudo = [None; PSEUDO_HEADERS.len()];
         Self {
-            fields,
-            pseudo_headers: pseudo,
+            fields: Fields::with_capacity(count, bytes),
+            pseudo_headers: [None; PSEUDO_HEADERS.len()],
             size: 0,
             extra_cookies: Vec::new(),
             error: None,

@@ -135,16 +135,12 @@ impl Record {
 
     /// Returns the metrics of a call that finished at `now`.
     pub(crate) fn outcome(&self, now: Instant, stalls: u64) -> Outcome {
-        let status = self.status;
-        let reason = self.failure();
-        let time_to_headers = self.time_to_headers;
-        let bytes = (self.bytes_in, self.bytes_out);
         Outcome {
-            status,
-            reason,
-            time_to_headers,
+            status: self.status,
+            reason: self.failure(),
+            time_to_headers: self.time_to_headers,
             duration: now - self.started_at,
-            bytes,
+            bytes: (self.bytes_in, self.bytes_out),
             credit_stalls: stalls.try_into().unwrap_or(u32::MAX),
         }
     }

@@ -34,15 +34,13 @@ impl View<'_> {
             let refusal =
                 refused.and(summary.last_refusal_cause).filter(|refusal| *refusal != cause);
             let is_lost = cause != Cause::Shutdown || refusal.is_some();
-            let owner = summary.owner;
-            let lifetime = offline_since.saturating_sub(summary.oldest_start);
             let loss = LostEndpoint {
                 endpoint,
                 offline_since,
                 cause,
                 refusal,
-                owner,
-                history_duration: lifetime,
+                owner: summary.owner,
+                history_duration: offline_since.saturating_sub(summary.oldest_start),
             };
             (is_lost && refused.unwrap_or(offline_since) >= from).then_some(loss)
         });

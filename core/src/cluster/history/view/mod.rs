@@ -95,19 +95,16 @@ type Item = api::Item<Cause>;
 impl Item {
     /// Creates an item that a node has observed once.
     fn new(at_ms: Millis, event: &'static str, message: &str, who: Participants) -> Self {
-        let event = event.into();
-        let message = message.into();
-        let source = "node".into();
         Self {
             at_ms,
             last_ms: at_ms,
             count: 1,
-            event,
+            event: event.into(),
             reason: None,
-            message,
+            message: message.into(),
             hint: None,
             who,
-            source,
+            source: "node".into(),
         }
     }
 
