@@ -3,7 +3,6 @@
 use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, valid_name, valid_value};
 use crate::protocols::http1::rules::{is, is_hop_by_hop, is_pico_header, normalizes_to};
-use core::net::IpAddr;
 use http::Method;
 
 /// The header rules of a listener or route.

@@ -27,7 +27,7 @@ impl NetworkSet {
     }
 
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
-        self.find(address).is_some()
+        find_in_sorted(&self.0, address).is_some()
     }
 
     /// Returns whether the set consists of the two networks that have all addresses.
@@ -44,7 +44,8 @@ impl NetworkSet {
     pub(super) fn together_cover(sets: &[&Self], network: IpNet) -> bool {
         let mut next = network.network();
         loop {
-            let Some(found) = sets.iter().find_map(|set| set.find(next)) else { return false };
+            let found = sets.iter().find_map(|set| find_in_sorted(&set.0, next));
+            let Some(found) = found else { return false };
             if found.broadcast() >= network.broadcast() {
                 return true;
             }
@@ -53,12 +54,6 @@ impl NetworkSet {
                 IpAddr::V6(last) => IpAddr::V6(last.saturating_add(1_u128)),
             };
         }
-    }
-
-    /// Returns the network that contains `address`.
-    #[inline]
-    fn find(&self, address: IpAddr) -> Option<&IpNet> {
-        find_in_sorted(&self.0, address)
     }
 }
 
@@ -73,6 +68,7 @@ pub(super) fn allowlist_contains(list: &[IpNet], address: IpAddr) -> bool {
             || list.iter().any(|network| network.contains(&address)))
 }
 
+/// Returns the network that contains `address`.
 #[inline]
 fn find_in_sorted(networks: &[IpNet], address: IpAddr) -> Option<&IpNet> {
     let after = networks.partition_point(|network| network.addr() <= address);

@@ -20,7 +20,6 @@ use crate::basics::address::client_network;
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use core::net::IpAddr;
 
 /// A resource that can be limited per address, token or endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -1,7 +1,6 @@
 //! The forwarding of a service's response to the server.
 
-use super::CallContext;
-use super::{CallId, link};
+use super::{CallContext, CallId, link};
 use crate::access::caching::disable_shared_caching;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::admitted::Proof;

@@ -1,7 +1,6 @@
 //! Holding, retrying and failing calls whose connection to the service has failed.
 
-use super::CallContext;
-use super::CallId;
+use super::{CallContext, CallId};
 use crate::agent::backends::BackendKey;
 use crate::agent::io::Timer;
 use crate::agent::settings::describe_unix_socket_fault;

@@ -3,8 +3,7 @@
 use super::Object;
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
-use crate::cluster::records::ActorRole;
-use crate::cluster::records::Kind;
+use crate::cluster::records::{ActorRole, Kind};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

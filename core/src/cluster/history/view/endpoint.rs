@@ -1,8 +1,7 @@
 //! The history of one endpoint.
 
 use super::lifetime::{Lifetime, Period, SIMULTANEOUS_CLOSE_WINDOW};
-use super::{Item, Page, Participants, Window, api};
-use super::{View, timeline};
+use super::{Item, Page, Participants, View, Window, api, timeline};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Entry, Kind};
@@ -160,17 +159,10 @@ pub(super) fn refusal_items(log: &Log, nodes: &Nodes) -> Vec<Item> {
 fn outage_items(log: &Log, nodes: &Nodes) -> Vec<Item> {
     let item = |entry: &Entry| {
         let end = entry.end.unwrap_or(entry.last_started_at);
+        let length = format_duration(end - entry.first_started_at);
         let mut message = match entry.count {
-            1 => format!(
-                "the agent reports {} offline",
-                format_duration(end - entry.first_started_at)
-            ),
-            count => {
-                format!(
-                    "the agent reports {count} outages in {}",
-                    format_duration(end - entry.first_started_at)
-                )
-            }
+            1 => format!("the agent reports {length} offline"),
+            count => format!("the agent reports {count} outages in {length}"),
         };
         for (index, (cause, count)) in entry.errors.iter().enumerate() {
             _ = write!(message, "{} {}", if index == 0 { ":" } else { ", then" }, cause.message());
