@@ -26,9 +26,11 @@ mod public_ports;
 mod rechecks;
 mod reporter;
 mod router;
+mod shaper;
 mod shedder;
 mod shortcuts;
 mod tunnels;
+mod udp_flows;
 
 // What the parts share, and what status queries read from them.
 mod io;

@@ -7,19 +7,19 @@
 
 mod eviction;
 mod rates;
-mod shaper;
 #[cfg(test)]
 mod tests;
-mod udp_flows;
 mod waits;
 
+pub(super) use super::udp_flows::FlowAdmission;
 pub(super) use rates::{RateCheck, RateVerdict, Request};
-pub(super) use udp_flows::FlowAdmission;
 pub(super) use waits::{DECISION_TIMEOUT, Wait};
 
 use super::connections::{Connections, QuotaState};
 use super::earlier;
 use super::io::Io;
+use super::shaper::{self, Shaper};
+use super::udp_flows::UdpFlows;
 use crate::access::quotas::{Claim, LimitExceeded, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::memory::{BufferOwner, Ledger};
@@ -33,8 +33,6 @@ use crate::protocols::rpc::StreamEvent;
 use crate::routing::{EndpointId, RouteKey};
 use eviction::{EvictionCandidates, EvictionOrder};
 use rates::RateLimits;
-use shaper::Shaper;
-use udp_flows::UdpFlows;
 use waits::Waits;
 
 /// The state of all limits in one worker.
