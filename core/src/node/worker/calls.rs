@@ -196,7 +196,7 @@ impl Worker {
     pub(super) fn send_to_callee(&mut self, target: Target, mut call: CallId, event: StreamEvent) {
         // The reset of an attempt that has lost a race must not discard the winner's delayed data.
         if self.io.has_tenants() && !self.router.has_left(call, target) {
-            self.limiter.shape_caller_event(&self.io, call, &event);
+            self.shaper.on_caller_event(&self.io, call, &event);
         }
         if self.router.may_be_in_race(call) {
             call = self.select_attempt(target, call, &event);
@@ -302,7 +302,7 @@ impl Worker {
     /// Delivers the delayed events that are due.
     pub(super) fn tick_shaper(&mut self) {
         if self.io.has_tenants() && !self.lifecycle.is_stopped() {
-            self.limiter.tick_shaper(&self.io);
+            self.shaper.tick(&self.io);
             self.deliver_released();
         }
     }
@@ -310,10 +310,10 @@ impl Worker {
     /// Delivers the shaper's events and its report. Returns whether there were any.
     #[inline]
     pub(super) fn pump_shaper(&mut self) -> bool {
-        let has_output = self.limiter.has_shaper_output() && !self.lifecycle.is_stopped();
+        let has_output = self.shaper.has_output() && !self.lifecycle.is_stopped();
         if has_output {
             self.deliver_released();
-            self.limiter.report_bandwidth(&mut self.io);
+            self.shaper.report_usage(&mut self.io);
         }
         has_output
     }
@@ -321,7 +321,7 @@ impl Worker {
     /// Delivers a callee's event now, or when its tenant's bandwidth allows.
     #[inline(never)]
     fn shape_callee_event(&mut self, call: CallId, event: StreamEvent) {
-        if let Some(event) = self.limiter.shape_callee_event(&self.io, &self.conns, call, event) {
+        if let Some(event) = self.shaper.on_callee_event(&self.io, &self.conns, call, event) {
             self.deliver_to_caller(call, event);
         } else {
             // The delayed data counts as the connection's when it is next measured.
@@ -331,7 +331,7 @@ impl Worker {
     }
 
     fn deliver_released(&mut self) {
-        while let Some((call, event)) = self.limiter.poll_released() {
+        while let Some((call, event)) = self.shaper.poll() {
             self.deliver_to_caller(call, event);
         }
     }

@@ -250,7 +250,7 @@ impl Worker {
                 self.limiter.on_rates_exceeded(self.io.now(), &rates);
             }
             ToWorker::RateReceipts(receipts) => self.handle_rate_receipts(&receipts),
-            ToWorker::Bandwidth(usage) => self.limiter.on_bandwidth_used(self.io.now(), &usage),
+            ToWorker::Bandwidth(usage) => self.shaper.on_report(self.io.now(), &usage),
         }
     }
 

@@ -9,7 +9,9 @@
 //! | `Router` | how usable each target is, and the target of each call |
 //! | `Links` | which link to another node carries a call |
 //! | `Tunnels`, `Shortcuts` | the agents' tunnels, and those that bypass a node |
-//! | `Limiter` | quotas, rate limits, bandwidth, eviction and the memory budget |
+//! | `Limiter` | quotas, rate limits, eviction and the memory budget |
+//! | `Shaper` | the bandwidth of tenants |
+//! | `UdpFlows` | which UDP flows give way at a limit |
 //! | `Authorizer`, `Rechecks` | tokens, passwords and logins; applying new rules to open calls |
 //! | `PublicPorts` | the listeners of public ports |
 //! | `Shedder` | which peers to move when rebalancing or overloaded |
@@ -74,9 +76,11 @@ use public_ports::PublicPorts;
 use rechecks::Rechecks;
 use reporter::Reporter;
 use router::Router;
+use shaper::Shaper;
 use shedder::Shedder;
 use shortcuts::Shortcuts;
 use tunnels::Tunnels;
+use udp_flows::UdpFlows;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 ///
@@ -95,6 +99,8 @@ pub struct Worker {
     tunnels: Tunnels,
     shortcuts: Shortcuts,
     limiter: Limiter,
+    shaper: Shaper,
+    udp_flows: UdpFlows,
     authorizer: Authorizer,
     rechecks: Rechecks,
     public_ports: PublicPorts,
@@ -134,6 +140,8 @@ impl Worker {
             tunnels: Tunnels::default(),
             shortcuts: Shortcuts::default(),
             limiter: Limiter::new(&io),
+            shaper: Shaper::new(config.workers),
+            udp_flows: UdpFlows::default(),
             authorizer: Authorizer::new(&io.seed),
             rechecks: Rechecks::default(),
             public_ports: PublicPorts::new(id, Arc::clone(&io.config)),
@@ -276,8 +284,8 @@ impl Machine for Worker {
             debug_assert!(!self.router.has_leaked_attempt(), "an attempt leaked");
             self.limiter.report_rate_usage(&mut self.io);
             // A UDP flow never ends by itself, so the shutdown does not wait for it.
-            let has_callers = self.conns.caller_count() > self.limiter.flow_count()
-                || !self.unsent_bodies.is_empty();
+            let has_callers =
+                self.conns.caller_count() > self.udp_flows.len() || !self.unsent_bodies.is_empty();
             if let Some(step) = self.lifecycle.advance(has_callers, !self.conns.is_empty()) {
                 self.perform_step(step);
             }
@@ -292,6 +300,7 @@ impl Machine for Worker {
         let mut next = self.conns.deadline();
         next = earlier(next, self.router.deadline());
         next = earlier(next, self.limiter.deadline());
+        next = earlier(next, self.shaper.deadline());
         next = earlier(next, self.authorizer.deadline());
         next = earlier(next, self.rechecks.deadline());
         next = earlier(next, self.public_ports.deadline());

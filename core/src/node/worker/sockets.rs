@@ -3,8 +3,9 @@
 use super::Worker;
 use super::connections::{Kind, QuotaState};
 use super::lifecycle::AcceptedConnection;
-use super::limiter::{Eviction, FlowAdmission, Limiter, Reservation, Wait};
+use super::limiter::{Eviction, Limiter, Reservation, Wait};
 use super::reporter::Count;
+use super::udp_flows::FlowAdmission;
 use crate::access::quotas::{Limit, LimitExceeded};
 use crate::basics::id::ConnId;
 use crate::basics::memory::BufferOwner;
@@ -136,8 +137,8 @@ impl Worker {
         }
         let now = self.io.now();
         entry.last_io = now;
-        if matches!(entry.kind, Kind::Tcp(_)) {
-            self.limiter.observe_flow(now, conn, &event);
+        if matches!(entry.kind, Kind::Tcp(_)) && !self.udp_flows.is_empty() {
+            self.udp_flows.observe(now, conn, &event);
         }
         entry.refreshed_connection(&self.io).on_socket_event(now, event);
         self.conns.update_role_counts(conn);
@@ -168,7 +169,7 @@ impl Worker {
 
     /// Resets the calls whose buffers the memory budget cannot hold.
     pub(super) fn enforce_memory_budget(&mut self) {
-        for (conn, owner) in self.limiter.measure_memory(&self.io, &mut self.conns) {
+        for (conn, owner) in self.limiter.measure_memory(&self.io, &mut self.conns, &self.shaper) {
             let endpoint = self.endpoint_of_buffer(conn, owner);
             self.report_limit(ResourceLimit::Memory, endpoint.as_ref());
             self.conns.with_connection(&self.io, conn, |connection, now| {
@@ -183,7 +184,7 @@ impl Worker {
         let role = entry.connection().role();
         host::close(conn, entry.connection().was_truncated(), &mut self.io.actions);
         self.tunnels.remove_connection(conn);
-        if self.limiter.flow_count() > 0 {
+        if !self.udp_flows.is_empty() {
             self.forget_udp_flow(conn);
         }
         self.authorizer.remove_connection(conn);
@@ -269,7 +270,9 @@ impl Worker {
     /// Evicts connections to make room for a new one on `port`, as far as that is possible.
     fn make_room(&mut self, port: Port) {
         let now = self.io.now();
-        while let Some(eviction) = self.limiter.next_eviction(&self.io, &self.conns, port) {
+        while let Some(eviction) =
+            self.limiter.next_eviction(&self.io, &self.conns, &mut self.udp_flows, port)
+        {
             match eviction {
                 Eviction::Flow(conn) => self.end_udp_flow(conn),
                 Eviction::Connection(conn) => {
@@ -284,7 +287,7 @@ impl Worker {
     }
 
     fn admit_udp_flow(&mut self, conn: ConnId, peer: IpAddr, endpoint: &EndpointId) {
-        match self.limiter.admit_flow(&self.io, conn, peer, endpoint) {
+        match self.udp_flows.admit(&self.io, conn, peer, endpoint) {
             FlowAdmission::Admitted => {}
             FlowAdmission::Replaces(idle) => self.end_udp_flow(idle),
             FlowAdmission::OverQuota(claim) => {
@@ -309,7 +312,7 @@ impl Worker {
 
     /// Stops tracking a connection, if it is a flow.
     fn forget_udp_flow(&mut self, conn: ConnId) {
-        let was_assured = self.limiter.remove_flow(conn);
+        let was_assured = self.udp_flows.remove(conn);
         self.router.on_flow_closed(self.io.now(), conn, was_assured);
     }
 

@@ -1,18 +1,18 @@
 //! Makes UDP flows give way at a worker's limits.
 
+use super::io::Io;
 use crate::access::quotas::{Claim, Owner};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::to_usize;
 use crate::interface::host::{Event, Port};
-use crate::node::worker::io::Io;
 use crate::protocols::udp::EvictionQueue;
 use crate::routing::EndpointId;
 
 /// The result of checking a new flow against the connection quota of its address.
 #[derive(Debug)]
-pub(in crate::node::worker) enum FlowAdmission {
+pub(super) enum FlowAdmission {
     Admitted,
     /// The flow is admitted in place of this idle flow, which the worker must end.
     Replaces(ConnId),
@@ -94,5 +94,40 @@ impl UdpFlows {
 
     pub(super) fn is_empty(&self) -> bool {
         self.by_tenant.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::quotas::Quota;
+    use crate::node::worker::test_kit::{ADDRESS, at, config, conns, io};
+
+    #[test]
+    fn flow_at_the_quota_of_its_address_replaces_only_an_idle_flow() {
+        let mut config = config();
+        config.quotas.most.insert(Quota::of_port(Port::Proxy).unwrap(), 1);
+        let mut io = io(&config);
+        let mut flows = UdpFlows::default();
+        let [first, second, third] = conns();
+        let endpoint = "game".parse().unwrap();
+        assert!(matches!(
+            flows.admit(&io, first, ADDRESS.ip(), &endpoint),
+            FlowAdmission::Admitted
+        ));
+        // A request after a reply proves that the client is real.
+        for event in [Event::Sent(1), Event::Received(BytesMut::new())] {
+            flows.observe(at(0), first, &event);
+        }
+        assert!(matches!(
+            flows.admit(&io, second, ADDRESS.ip(), &endpoint),
+            FlowAdmission::OverQuota(_)
+        ));
+        io.clock.advance(at(100));
+        let admission = flows.admit(&io, third, ADDRESS.ip(), &endpoint);
+        assert!(
+            matches!(admission, FlowAdmission::Replaces(idle) if idle == first),
+            "{admission:?}"
+        );
     }
 }

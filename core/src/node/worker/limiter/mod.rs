@@ -1,5 +1,5 @@
-//! The part of a worker that enforces limits: quotas, rate limits, bandwidth, the number of
-//! connections and the memory budget.
+//! The part of a worker that enforces limits: quotas, rate limits, the number of connections and
+//! the memory budget.
 //!
 //! A new limit goes here. The limiter decides what must wait, be refused or give way, and the worker
 //! passes that decision to the connection. Limits that span all workers are counted by the control
@@ -11,38 +11,34 @@ mod rates;
 mod tests;
 mod waits;
 
-pub(super) use super::udp_flows::FlowAdmission;
 pub(super) use rates::{RateCheck, RateVerdict, Request};
 pub(super) use waits::{DECISION_TIMEOUT, Wait};
 
 use super::connections::{Connections, QuotaState};
 use super::earlier;
 use super::io::Io;
-use super::shaper::{self, Shaper};
+use super::shaper::Shaper;
 use super::udp_flows::UdpFlows;
 use crate::access::quotas::{Claim, LimitExceeded, QuotaRequest, RateKey, RateReceipt};
-use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::id::ConnId;
 use crate::basics::memory::{BufferOwner, Ledger};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::host::{Event, Port};
+use crate::interface::host::Port;
 use crate::node::connections::admit::{self, OVERFLOW_CONNECTIONS};
-use crate::node::message::{BandwidthUsage, CallId, ToControlPlane, ToWorker};
-use crate::protocols::rpc::StreamEvent;
-use crate::routing::{EndpointId, RouteKey};
+use crate::node::message::{CallId, ToControlPlane};
+use crate::routing::RouteKey;
 use eviction::{EvictionCandidates, EvictionOrder};
 use rates::RateLimits;
 use waits::Waits;
 
-/// The state of all limits in one worker.
+/// The state of these limits in one worker.
 #[derive(Debug)]
 pub(super) struct Limiter {
     rates: RateLimits,
     waits: Waits,
-    shaper: Shaper,
     eviction_candidates: EvictionCandidates,
-    udp_flows: UdpFlows,
     /// The data that the connections hold, for the memory budget.
     ledger: Ledger<ConnId>,
 }
@@ -71,15 +67,13 @@ impl Limiter {
         Self {
             rates: RateLimits::default(),
             waits: Waits::default(),
-            shaper: Shaper::new(io.config.workers),
             eviction_candidates: EvictionCandidates::default(),
-            udp_flows: UdpFlows::default(),
             ledger: Ledger::new(io.now(), &io.config.memory),
         }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earlier(earlier(self.shaper.deadline(), self.waits.deadline()), self.ledger.deadline())
+        earlier(self.waits.deadline(), self.ledger.deadline())
     }
 }
 
@@ -206,63 +200,7 @@ impl Limiter {
     }
 }
 
-/// The bandwidth of tenants.
-impl Limiter {
-    /// Returns a callee's event, unless its tenant's bandwidth limit delays the event.
-    #[inline(never)]
-    pub(super) fn shape_callee_event(
-        &mut self,
-        io: &Io,
-        conns: &Connections,
-        id: CallId,
-        event: StreamEvent,
-    ) -> Option<StreamEvent> {
-        let is_credit = matches!(event, StreamEvent::Credit(_));
-        let tenant = || {
-            let call = conns.call(id)?;
-            let is_open = call.is_in_flight() && !(is_credit && call.bodies().0.is_finished());
-            let key = call.stats.endpoint.as_ref().filter(|_| is_open)?;
-            Some(io.snapshot.registry.charged_tenant(&key.id))
-        };
-        self.shaper.on_callee_event(shaper_context(io), (id, event), tenant)
-    }
-
-    #[inline(never)]
-    pub(super) fn shape_caller_event(&mut self, io: &Io, call: CallId, event: &StreamEvent) {
-        self.shaper.on_caller_event(shaper_context(io), call, event);
-    }
-
-    /// Releases the delayed events that are due.
-    pub(super) fn tick_shaper(&mut self, io: &Io) {
-        self.shaper.tick(shaper_context(io));
-    }
-
-    /// Returns the next delayed event to deliver. Deliver all before the next event from a callee.
-    pub(super) fn poll_released(&mut self) -> Option<(CallId, StreamEvent)> {
-        self.shaper.poll()
-    }
-
-    /// Sends the bandwidth that this worker has used to the other workers, if that is due.
-    pub(super) fn report_bandwidth(&mut self, io: &mut Io) {
-        let Some(usage) = self.shaper.take_report().map(Arc::new) else { return };
-        for other in (0..io.config.workers).map(WorkerId).filter(|other| *other != io.id) {
-            io.actions.push_back(ToWorker::Bandwidth(Arc::clone(&usage)).send(other));
-        }
-    }
-
-    /// Counts the bandwidth that another worker has used.
-    pub(super) fn on_bandwidth_used(&mut self, now: Instant, usage: &BandwidthUsage) {
-        self.shaper.on_report(now, usage);
-    }
-
-    /// Returns whether there is a released event or a report of bandwidth to take.
-    #[inline]
-    pub(super) fn has_shaper_output(&self) -> bool {
-        self.shaper.has_output()
-    }
-}
-
-/// The number of connections and UDP flows.
+/// The number of connections.
 impl Limiter {
     /// Returns what to evict next to make room for a new connection on `port`, if anything.
     ///
@@ -272,6 +210,7 @@ impl Limiter {
         &mut self,
         io: &Io,
         conns: &Connections,
+        flows: &mut UdpFlows,
         port: Port,
     ) -> Option<Eviction> {
         let now = io.now();
@@ -282,7 +221,7 @@ impl Limiter {
         }
         let inactive = self.eviction_candidates.next(now, conns, most);
         if matches!(inactive, None | Some((_, EvictionOrder::Stalled(_))))
-            && let Some(flow) = self.udp_flows.eviction_candidate(now)
+            && let Some(flow) = flows.eviction_candidate(now)
         {
             return Some(Eviction::Flow(flow));
         }
@@ -302,32 +241,6 @@ impl Limiter {
     /// Returns whether the worker must refuse further sync requests and queries of other nodes.
     pub(super) fn has_too_many_peer_queries(io: &Io, conns: &Connections) -> bool {
         conns.peer_query_count() >= io.config.limits.sync_requests
-    }
-
-    pub(super) fn admit_flow(
-        &mut self,
-        io: &Io,
-        conn: ConnId,
-        peer: IpAddr,
-        endpoint: &EndpointId,
-    ) -> FlowAdmission {
-        self.udp_flows.admit(io, conn, peer, endpoint)
-    }
-
-    /// Records the datagrams in a socket event, if the connection is a flow.
-    pub(super) fn observe_flow(&mut self, now: Instant, conn: ConnId, event: &Event) {
-        if !self.udp_flows.is_empty() {
-            self.udp_flows.observe(now, conn, event);
-        }
-    }
-
-    /// Stops tracking a connection, if it is a flow. Returns whether the flow was assured.
-    pub(super) fn remove_flow(&mut self, conn: ConnId) -> bool {
-        self.udp_flows.remove(conn)
-    }
-
-    pub(super) fn flow_count(&self) -> usize {
-        self.udp_flows.len()
     }
 }
 
@@ -349,6 +262,7 @@ impl Limiter {
         &mut self,
         io: &Io,
         conns: &mut Connections,
+        shaper: &Shaper,
     ) -> Vec<(ConnId, BufferOwner)> {
         let now = io.now();
         let Some(measurement) = self.ledger.begin_measurement(now) else { return Vec::new() };
@@ -358,16 +272,11 @@ impl Limiter {
             conns.list_buffers(conn, &mut buffers);
             for buffer in &mut buffers {
                 if let BufferOwner::Call(serial) = buffer.owner {
-                    buffer.bytes +=
-                        self.shaper.delayed_bytes(CallId { worker: io.id, conn, serial });
+                    buffer.bytes += shaper.delayed_bytes(CallId { worker: io.id, conn, serial });
                 }
             }
             self.ledger.record(now, conn, &buffers);
         }
         self.ledger.end_measurement(now, &measurement)
     }
-}
-
-fn shaper_context(io: &Io) -> shaper::Context<'_> {
-    shaper::Context { now: io.now(), registry: &io.snapshot.registry }
 }

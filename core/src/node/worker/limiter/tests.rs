@@ -79,25 +79,3 @@ fn connection_waits_for_its_quota_and_releases_it_once() {
         ]
     ));
 }
-
-#[test]
-fn flow_at_the_quota_of_its_address_replaces_only_an_idle_flow() {
-    let (mut limiter, mut io) = limited(Quota::of_port(Port::Proxy).unwrap(), 1, 1);
-    let [first, second, third] = conns();
-    let endpoint = "game".parse().unwrap();
-    assert!(matches!(
-        limiter.admit_flow(&io, first, ADDRESS.ip(), &endpoint),
-        FlowAdmission::Admitted
-    ));
-    // A request after a reply proves that the client is real.
-    for event in [Event::Sent(1), Event::Received(BytesMut::new())] {
-        limiter.observe_flow(at(0), first, &event);
-    }
-    assert!(matches!(
-        limiter.admit_flow(&io, second, ADDRESS.ip(), &endpoint),
-        FlowAdmission::OverQuota(_)
-    ));
-    io.clock.advance(at(100));
-    let admission = limiter.admit_flow(&io, third, ADDRESS.ip(), &endpoint);
-    assert!(matches!(admission, FlowAdmission::Replaces(idle) if idle == first), "{admission:?}");
-}

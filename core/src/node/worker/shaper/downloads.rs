@@ -2,11 +2,12 @@
 //!
 //! Delaying credit would not limit responses that fit into their initial window.
 
+use super::ReleasedEvents;
 use super::scheduler::Scheduler;
-use super::{Context, ReleasedEvents};
 use crate::basics::prelude::*;
 use crate::basics::reason::{Blame, Ending};
 use crate::node::message::CallId;
+use crate::node::worker::io::Io;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::Body;
@@ -37,7 +38,7 @@ impl Downloads {
     /// Returns the event if it can pass at once. `limit` returns the call's tenant and its rate.
     pub(super) fn on_data<'a>(
         &mut self,
-        cx: Context<'_>,
+        io: &Io,
         (call, bytes, end): (CallId, BytesMut, bool),
         limit: impl FnOnce() -> Option<(&'a str, u64)>,
         out: &mut ReleasedEvents,
@@ -48,12 +49,12 @@ impl Downloads {
             download.body.push(bytes, end);
         } else if length > 0
             && let Some((tenant, rate)) = limit()
-            && !self.scheduler.try_charge(cx.now, tenant, length, rate)
+            && !self.scheduler.try_charge(io.now(), tenant, length, rate)
         {
             let tenant = tenant.into();
             let mut body = Body::new(false, None);
             body.push(bytes, end);
-            let ticket = self.scheduler.enqueue(cx, &tenant, call);
+            let ticket = self.scheduler.enqueue(io, &tenant, call);
             self.calls.insert(
                 call,
                 Download {
@@ -64,7 +65,7 @@ impl Downloads {
                     deferred_reset: None,
                 },
             );
-            self.release_due(cx, out);
+            self.release_due(io, out);
         } else {
             return Some(StreamEvent::Data { bytes, end });
         }
@@ -106,19 +107,19 @@ impl Downloads {
     }
 
     /// Runs the turns that are due.
-    pub(super) fn release_due(&mut self, cx: Context<'_>, out: &mut ReleasedEvents) {
-        while let Some(mut turn) = self.scheduler.next_round(cx) {
-            while let Some(call) = self.scheduler.next_call(cx.now, &mut turn) {
+    pub(super) fn release_due(&mut self, io: &Io, out: &mut ReleasedEvents) {
+        while let Some(mut turn) = self.scheduler.next_round(io) {
+            while let Some(call) = self.scheduler.next_call(io.now(), &mut turn) {
                 let download = self.calls.get_mut(&call).expect("removal cancels the ticket");
                 let count = turn.slice_bytes.min(download.buffered_bytes);
-                self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
+                self.scheduler.charge(io.now(), &download.tenant, count, turn.rate);
                 download.buffered_bytes -= count;
                 download.body.add_credit(count);
                 out.extend(
                     core::iter::from_fn(|| download.body.next_event()).map(|event| (call, event)),
                 );
                 if download.buffered_bytes > 0 {
-                    download.queue_ticket = self.scheduler.enqueue(cx, &download.tenant, call);
+                    download.queue_ticket = self.scheduler.enqueue(io, &download.tenant, call);
                 } else {
                     out.extend(
                         download.deferred_reset.map(|reset| (call, StreamEvent::Reset(reset))),

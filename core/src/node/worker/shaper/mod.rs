@@ -9,10 +9,12 @@ mod downloads;
 mod scheduler;
 mod uploads;
 
+use super::connections::Connections;
+use super::io::Io;
+use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::cluster::management::Registry;
-use crate::node::message::{BandwidthUsage, CallId};
+use crate::node::message::{BandwidthUsage, CallId, ToWorker};
 use crate::protocols::rpc::StreamEvent;
 use downloads::Downloads;
 use uploads::Uploads;
@@ -28,13 +30,6 @@ pub(super) struct Shaper {
 /// The delayed events that are now due for delivery to their callers.
 type ReleasedEvents = VecDeque<(CallId, StreamEvent)>;
 
-/// The current time and limits.
-#[derive(Clone, Copy)]
-pub(super) struct Context<'a> {
-    pub(super) now: Instant,
-    pub(super) registry: &'a Registry,
-}
-
 impl Shaper {
     pub(super) fn new(workers: u16) -> Self {
         let downloads = Downloads::new(workers);
@@ -42,20 +37,29 @@ impl Shaper {
         Self { downloads, uploads, released: ReleasedEvents::new() }
     }
 
-    /// Returns a callee's event, unless the event is delayed. `tenant` returns the owner of the
-    /// call's endpoint if the call is a client's, and the direction of the event is still open.
-    pub(super) fn on_callee_event<'a>(
+    /// Returns a callee's event, unless its tenant's bandwidth limit delays the event.
+    #[inline(never)]
+    pub(super) fn on_callee_event(
         &mut self,
-        cx: Context<'_>,
-        (call, event): (CallId, StreamEvent),
-        tenant: impl FnOnce() -> Option<&'a str>,
+        io: &Io,
+        conns: &Connections,
+        call: CallId,
+        event: StreamEvent,
     ) -> Option<StreamEvent> {
-        let limit = || tenant().and_then(|name| Some((name, cx.bandwidth_limit(name)?)));
+        let is_credit = matches!(event, StreamEvent::Credit(_));
+        // A limit applies only to a client's call, while the direction of the event is still open.
+        let limit = || {
+            let call = conns.call(call)?;
+            let is_open = call.is_in_flight() && !(is_credit && call.bodies().0.is_finished());
+            let key = call.stats.endpoint.as_ref().filter(|_| is_open)?;
+            let tenant = io.snapshot.registry.charged_tenant(&key.id);
+            Some((tenant, bandwidth_limit(io, tenant)?))
+        };
         let out = &mut self.released;
         match event {
-            StreamEvent::Credit(count) => self.uploads.on_credit(cx, (call, count), limit, out),
+            StreamEvent::Credit(count) => self.uploads.on_credit(io, (call, count), limit, out),
             StreamEvent::Data { bytes, end } => {
-                self.downloads.on_data(cx, (call, bytes, end), limit, out)
+                self.downloads.on_data(io, (call, bytes, end), limit, out)
             }
             StreamEvent::Trailers(fields) => self.downloads.on_trailers(call, fields),
             StreamEvent::Reset(reset) => {
@@ -67,10 +71,11 @@ impl Shaper {
     }
 
     /// Observes a caller's event, which is never delayed.
-    pub(super) fn on_caller_event(&mut self, cx: Context<'_>, call: CallId, event: &StreamEvent) {
+    #[inline(never)]
+    pub(super) fn on_caller_event(&mut self, io: &Io, call: CallId, event: &StreamEvent) {
         match event {
             StreamEvent::Data { bytes, end } => {
-                self.uploads.on_data(cx, (call, bytes.len(), *end), &mut self.released);
+                self.uploads.on_data(io, (call, bytes.len(), *end), &mut self.released);
             }
             StreamEvent::Trailers(_) => self.uploads.remove(call),
             StreamEvent::Reset(_) => {
@@ -88,9 +93,10 @@ impl Shaper {
         self.uploads.scheduler.on_report(now, &report.uploads);
     }
 
-    pub(super) fn tick(&mut self, cx: Context<'_>) {
-        self.downloads.release_due(cx, &mut self.released);
-        self.uploads.release_due(cx, &mut self.released);
+    /// Releases the delayed events that are due.
+    pub(super) fn tick(&mut self, io: &Io) {
+        self.downloads.release_due(io, &mut self.released);
+        self.uploads.release_due(io, &mut self.released);
     }
 
     /// Returns the next event to deliver. Deliver all events before the next one from a callee.
@@ -98,12 +104,18 @@ impl Shaper {
         self.released.pop_front()
     }
 
-    /// Takes the report for the other workers, if one is due.
-    pub(super) fn take_report(&mut self) -> Option<BandwidthUsage> {
-        self.has_report().then(|| BandwidthUsage {
+    /// Sends the bandwidth that this worker has used to the other workers, if that is due.
+    pub(super) fn report_usage(&mut self, io: &mut Io) {
+        if !self.has_report() {
+            return;
+        }
+        let usage = Arc::new(BandwidthUsage {
             downloads: core::mem::take(&mut self.downloads.scheduler.usage_to_report),
             uploads: core::mem::take(&mut self.uploads.scheduler.usage_to_report),
-        })
+        });
+        for other in (0..io.config.workers).map(WorkerId).filter(|other| *other != io.id) {
+            io.actions.push_back(ToWorker::Bandwidth(Arc::clone(&usage)).send(other));
+        }
     }
 
     /// Returns the number of response bytes that the shaper holds back for a call.
@@ -111,7 +123,8 @@ impl Shaper {
         self.downloads.buffered_bytes(call)
     }
 
-    /// Returns whether there is an event or a report to take.
+    /// Returns whether there is an event to deliver or a report to send.
+    #[inline]
     pub(super) fn has_output(&self) -> bool {
         !self.released.is_empty() || self.has_report()
     }
@@ -127,9 +140,7 @@ impl Shaper {
     }
 }
 
-impl Context<'_> {
-    /// Returns a tenant's limit in bytes per second, if it has one.
-    fn bandwidth_limit(self, tenant: &str) -> Option<u64> {
-        self.registry.tenant(tenant)?.limits.bandwidth
-    }
+/// Returns a tenant's limit in bytes per second, if it has one.
+fn bandwidth_limit(io: &Io, tenant: &str) -> Option<u64> {
+    io.snapshot.registry.tenant(tenant)?.limits.bandwidth
 }

@@ -5,12 +5,13 @@
 //! round-robin. A turn may use one quantum even if other workers have emptied the bucket again, so
 //! no worker starves. The resulting debt delays the following turns.
 
-use super::Context;
+use super::bandwidth_limit;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::node::message::CallId;
+use crate::node::worker::io::Io;
 
 /// The buckets and queues of the recently active tenants.
 #[derive(Default, Debug)]
@@ -87,14 +88,15 @@ impl Scheduler {
     }
 
     /// Adds a call to the end of its tenant's queue, and returns its ticket.
-    pub(super) fn enqueue(&mut self, cx: Context<'_>, tenant: &Arc<str>, call: CallId) -> u64 {
+    pub(super) fn enqueue(&mut self, io: &Io, tenant: &Arc<str>, call: CallId) -> u64 {
         self.last_ticket += 1;
         let ticket = self.last_ticket;
-        let bucket = self.bucket(cx.now, tenant);
+        let bucket = self.bucket(io.now(), tenant);
         bucket.queue.insert(ticket, call);
         if !core::mem::replace(&mut bucket.is_scheduled, true) {
             let tokens = bucket.tokens;
-            self.schedule(cx.now, tenant, tokens, cx.bandwidth_limit(tenant).unwrap_or(UNLIMITED));
+            let rate = bandwidth_limit(io, tenant).unwrap_or(UNLIMITED);
+            self.schedule(io.now(), tenant, tokens, rate);
         }
         ticket
     }
@@ -106,11 +108,11 @@ impl Scheduler {
     }
 
     /// Starts a turn that is due.
-    pub(super) fn next_round(&mut self, cx: Context<'_>) -> Option<SchedulingRound> {
-        self.deadline().filter(|due| *due <= cx.now)?;
+    pub(super) fn next_round(&mut self, io: &Io) -> Option<SchedulingRound> {
+        self.deadline().filter(|due| *due <= io.now())?;
         let (_, tenant) = self.rounds.pop_first()?;
-        let rate = cx.bandwidth_limit(&tenant).unwrap_or(UNLIMITED);
-        let calls = to_u64(self.bucket(cx.now, &tenant).queue.len()).max(1);
+        let rate = bandwidth_limit(io, &tenant).unwrap_or(UNLIMITED);
+        let calls = to_u64(self.bucket(io.now(), &tenant).queue.len()).max(1);
         let bytes = (rate.saturating_mul(self.quantum.subsec_micros().into()) / 1_000_000).max(1);
         let slice = (bytes / calls).max(min_slice(rate)).min(bytes);
         Some(SchedulingRound {

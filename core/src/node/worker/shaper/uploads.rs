@@ -2,11 +2,12 @@
 //!
 //! The data stays with the client. It is charged when it arrives, so idle connections cost nothing.
 
+use super::ReleasedEvents;
 use super::scheduler::{Scheduler, min_slice};
-use super::{Context, ReleasedEvents};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::node::message::CallId;
+use crate::node::worker::io::Io;
 use crate::protocols::rpc::StreamEvent;
 use alloc::collections::btree_map::Entry;
 
@@ -38,7 +39,7 @@ impl Uploads {
     /// Returns the event if it can pass at once. `limit` returns the call's tenant and its rate.
     pub(super) fn on_credit<'a>(
         &mut self,
-        cx: Context<'_>,
+        io: &Io,
         (call, count): (CallId, usize),
         limit: impl FnOnce() -> Option<(&'a str, u64)>,
         out: &mut ReleasedEvents,
@@ -51,27 +52,27 @@ impl Uploads {
             }
         };
         upload.withheld_credit = upload.withheld_credit.saturating_add(count);
-        upload.request_slice(cx, call, &mut self.scheduler);
-        self.release_due(cx, out);
+        upload.request_slice(io, call, &mut self.scheduler);
+        self.release_due(io, out);
         None
     }
 
     /// Charges the data that a client has sent.
     pub(super) fn on_data(
         &mut self,
-        cx: Context<'_>,
+        io: &Io,
         (call, length, end): (CallId, usize, bool),
         out: &mut ReleasedEvents,
     ) {
         let Some(upload) = self.calls.get_mut(&call) else { return };
         let count = length.min(upload.unused_credit);
         upload.unused_credit -= count;
-        self.scheduler.charge(cx.now, &upload.tenant, count, upload.rate);
+        self.scheduler.charge(io.now(), &upload.tenant, count, upload.rate);
         if end {
             return self.remove(call);
         }
-        upload.request_slice(cx, call, &mut self.scheduler);
-        self.release_due(cx, out);
+        upload.request_slice(io, call, &mut self.scheduler);
+        self.release_due(io, out);
     }
 
     pub(super) fn remove(&mut self, call: CallId) {
@@ -81,9 +82,9 @@ impl Uploads {
     }
 
     /// Runs the turns that are due.
-    pub(super) fn release_due(&mut self, cx: Context<'_>, out: &mut ReleasedEvents) {
-        while let Some(mut turn) = self.scheduler.next_round(cx) {
-            while let Some(call) = self.scheduler.next_call(cx.now, &mut turn) {
+    pub(super) fn release_due(&mut self, io: &Io, out: &mut ReleasedEvents) {
+        while let Some(mut turn) = self.scheduler.next_round(io) {
+            while let Some(call) = self.scheduler.next_call(io.now(), &mut turn) {
                 let upload = self.calls.get_mut(&call).expect("removal cancels the ticket");
                 if core::mem::replace(&mut upload.rate, turn.rate) != turn.rate {
                     upload.unused_credit = 0;
@@ -103,12 +104,12 @@ impl Uploads {
 
 impl Upload {
     /// Queues the call once the client has used half of its last slice.
-    fn request_slice(&mut self, cx: Context<'_>, call: CallId, scheduler: &mut Scheduler) {
+    fn request_slice(&mut self, io: &Io, call: CallId, scheduler: &mut Scheduler) {
         if self.queue_ticket.is_none()
             && self.withheld_credit > 0
             && self.unused_credit <= self.last_slice / 2
         {
-            self.queue_ticket = Some(scheduler.enqueue(cx, &self.tenant, call));
+            self.queue_ticket = Some(scheduler.enqueue(io, &self.tenant, call));
         }
     }
 }
