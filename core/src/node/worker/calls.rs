@@ -50,7 +50,7 @@ impl Worker {
         for receipt in receipts {
             self.limiter.on_rate_receipt(self.io.now(), receipt);
             while let Some(check) = self.limiter.next_resumed(self.io.now(), &receipt.key) {
-                if !self.is_abandoned(check.request()) {
+                if !self.is_abandoned(&check.request) {
                     self.check_rates(check);
                 }
             }

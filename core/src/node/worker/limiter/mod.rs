@@ -19,25 +19,29 @@ use super::earlier;
 use super::io::Io;
 use super::shaper::Shaper;
 use super::udp_flows::UdpFlows;
-use crate::access::quotas::{Claim, LimitExceeded, QuotaRequest, RateKey, RateReceipt};
+use crate::access::quotas::{
+    Claim, LimitExceeded, QuotaRequest, RateKey, RateReceipt, Rates, Verdict,
+};
 use crate::basics::id::ConnId;
 use crate::basics::memory::{BufferOwner, Ledger};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::basics::timers::TimerQueue;
 use crate::interface::host::Port;
 use crate::node::connections::admit::{self, OVERFLOW_CONNECTIONS};
 use crate::node::message::{CallId, ToControlPlane};
 use crate::routing::RouteKey;
 use eviction::{EvictionCandidates, EvictionOrder};
-use rates::RateLimits;
-use waits::Waits;
+use rates::DeferredRequests;
 
 /// The state of these limits in one worker.
 #[derive(Debug)]
 pub(super) struct Limiter {
-    rates: RateLimits,
-    waits: Waits,
+    rates: Rates,
+    deferred: DeferredRequests,
+    /// The waits in progress, each with its deadline.
+    waits: TimerQueue<Wait>,
     eviction_candidates: EvictionCandidates,
     /// The data that the connections hold, for the memory budget.
     ledger: Ledger<ConnId>,
@@ -65,8 +69,9 @@ pub(super) enum Reservation {
 impl Limiter {
     pub(super) fn new(io: &Io) -> Self {
         Self {
-            rates: RateLimits::default(),
-            waits: Waits::default(),
+            rates: Rates::default(),
+            deferred: DeferredRequests::default(),
+            waits: TimerQueue::new(),
             eviction_candidates: EvictionCandidates::default(),
             ledger: Ledger::new(io.now(), &io.config.memory),
         }
@@ -118,7 +123,7 @@ impl Limiter {
         state: &mut QuotaState,
         result: &Result<(), LimitExceeded>,
     ) -> Reservation {
-        self.waits.finish(Wait::Quota(conn));
+        self.finish_wait(Wait::Quota(conn));
         if core::mem::replace(state, QuotaState::Counted) != QuotaState::Pending {
             return Reservation::Tunnel;
         }
@@ -133,7 +138,7 @@ impl Limiter {
     /// Releases the quota that a connection had reserved, if any.
     pub(super) fn release_quota(&mut self, io: &mut Io, conn: ConnId, state: &mut QuotaState) {
         if core::mem::take(state) != QuotaState::Uncounted {
-            self.waits.finish(Wait::Quota(conn));
+            self.finish_wait(Wait::Quota(conn));
             let request = QuotaRequest::Release { worker: io.id, conn };
             io.send_to_control_plane(ToControlPlane::Quota(request));
         }
@@ -147,54 +152,81 @@ impl Limiter {
         route: Option<RouteKey>,
         plain_name_user: Option<Arc<str>>,
     ) {
-        self.waits.begin(io.now(), Wait::Quota(conn));
+        self.begin_wait(io.now(), Wait::Quota(conn));
         let request = QuotaRequest::Reserve { worker: io.id, conn, route, claims, plain_name_user };
         io.send_to_control_plane(ToControlPlane::Quota(request));
     }
 
     /// Starts the timeout of a wait for the control plane.
     pub(super) fn begin_wait(&mut self, now: Instant, wait: Wait) {
-        self.waits.begin(now, wait);
+        self.waits.schedule(wait, Some(now + wait.timeout()));
     }
 
-    /// Records that the control plane has answered.
-    pub(super) fn finish_wait(&mut self, wait: Wait) {
-        self.waits.finish(wait);
+    /// Ends a wait. Returns `false` if it has already timed out, so that the answer is too late.
+    pub(super) fn finish_wait(&mut self, wait: Wait) -> bool {
+        let before = self.waits.len();
+        self.waits.forget(wait);
+        self.waits.len() < before
     }
 
     /// Removes and returns a wait that has timed out.
     pub(super) fn expire_wait(&mut self, now: Instant) -> Option<Wait> {
-        self.waits.expire(now)
+        self.waits.pop(now)
     }
 }
 
 /// Rate limits.
 impl Limiter {
+    /// Allows, refuses or defers a request.
     #[inline]
-    pub(super) fn check_rates(&mut self, now: Instant, check: RateCheck) -> RateVerdict {
-        self.rates.check(now, check, &mut self.waits)
+    pub(super) fn check_rates(&mut self, now: Instant, mut check: RateCheck) -> RateVerdict {
+        for slot in &mut check.limits {
+            let Some(limit) = slot else { continue };
+            match self.rates.try_acquire(now, limit) {
+                Verdict::Allowed => *slot = None,
+                Verdict::Deferred if self.deferred.has_capacity(limit) => {
+                    self.begin_wait(now, check.request.wait());
+                    self.deferred.push(limit.key.clone(), check);
+                    return RateVerdict::Deferred;
+                }
+                Verdict::Deferred | Verdict::Refused => {
+                    return RateVerdict::Refused(check.request, limit.key.clone());
+                }
+            }
+        }
+        RateVerdict::Allowed(check.request)
     }
 
     /// Applies a receipt of the control plane. Call [`Self::next_resumed`] for its key afterward.
     pub(super) fn on_rate_receipt(&mut self, now: Instant, receipt: &RateReceipt) {
-        self.rates.on_receipt(now, receipt);
+        self.rates.apply_receipt(now, receipt);
     }
 
-    /// Returns the next deferred request that can be checked against the limit `key` again.
+    /// Returns the next deferred request that can be checked against the limit `key` again. Skips
+    /// the requests that have timed out.
     pub(super) fn next_resumed(&mut self, now: Instant, key: &RateKey) -> Option<RateCheck> {
-        self.rates.next_resumed(now, key, &mut self.waits)
+        while let Some(limit) = self.deferred.first_pending_limit(key)
+            && !self.rates.would_defer(now, limit)
+            && let Some(check) = self.deferred.pop(key)
+        {
+            if self.finish_wait(check.request.wait()) {
+                return Some(check);
+            }
+        }
+        None
     }
 
+    /// Applies the control plane's report that all workers together have exceeded these limits.
     pub(super) fn on_rates_exceeded(&mut self, now: Instant, rates: &[(RateKey, Duration)]) {
         for (key, filled) in rates {
-            self.rates.on_exceeded(now, key, *filled);
+            self.rates.apply_update(now, key, *filled);
         }
     }
 
     /// Sends pending rate limit usage to the control plane.
     #[inline]
     pub(super) fn report_rate_usage(&mut self, io: &mut Io) {
-        if let Some(usage) = self.rates.take_usage() {
+        if let Some(usage) = self.rates.take_updates() {
             io.send_to_control_plane(ToControlPlane::RateUsage(io.id, usage));
         }
     }

@@ -1,27 +1,19 @@
-//! Rate limit enforcement in a worker.
+//! The rate limits that apply to a request, and the requests that wait for a receipt.
 
-use super::waits::{Wait, Waits};
+use super::waits::Wait;
 use crate::access::auth::TokenName;
-use crate::access::quotas::{Quota, RateKey, RateLimit, RateReceipt, Rates, Verdict};
+use crate::access::quotas::{Quota, RateKey, RateLimit};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::node::worker::io::Io;
 use crate::routing::EndpointId;
 
-/// A worker's token buckets, and the requests that wait for the control plane's receipts.
-#[derive(Default, Debug)]
-pub(super) struct RateLimits {
-    buckets: Rates,
-    deferred: DeferredRequests,
-}
-
 /// A request, and the rate limits that have yet to count it.
 #[derive(Debug)]
 pub(in crate::node::worker) struct RateCheck {
-    request: Request,
-    limits: [Option<RateLimit>; 3],
+    pub(in crate::node::worker) request: Request,
+    pub(super) limits: [Option<RateLimit>; 3],
 }
 
 /// A request that is subject to rate limits.
@@ -73,10 +65,6 @@ impl RateCheck {
         ];
         Self { request: Request::Call(call), limits }
     }
-
-    pub(in crate::node::worker) const fn request(&self) -> &Request {
-        &self.request
-    }
 }
 
 impl Request {
@@ -91,70 +79,9 @@ impl Request {
         }
     }
 
-    fn wait(&self) -> Wait {
+    pub(super) fn wait(&self) -> Wait {
         let (conn, serial) = self.origin();
         Wait::RateLimit(conn, serial)
-    }
-}
-
-impl RateLimits {
-    /// Allows, refuses or defers a request.
-    #[inline]
-    pub(super) fn check(
-        &mut self,
-        now: Instant,
-        mut check: RateCheck,
-        waits: &mut Waits,
-    ) -> RateVerdict {
-        for slot in &mut check.limits {
-            let Some(limit) = slot else { continue };
-            match self.buckets.try_acquire(now, limit) {
-                Verdict::Allowed => *slot = None,
-                Verdict::Deferred if self.deferred.has_capacity(limit) => {
-                    waits.begin(now, check.request.wait());
-                    self.deferred.push(limit.key.clone(), check);
-                    return RateVerdict::Deferred;
-                }
-                Verdict::Deferred | Verdict::Refused => {
-                    return RateVerdict::Refused(check.request, limit.key.clone());
-                }
-            }
-        }
-        RateVerdict::Allowed(check.request)
-    }
-
-    pub(super) fn on_receipt(&mut self, now: Instant, receipt: &RateReceipt) {
-        self.buckets.apply_receipt(now, receipt);
-    }
-
-    /// Applies the control plane's report that all workers together have exceeded a limit.
-    pub(super) fn on_exceeded(&mut self, now: Instant, key: &RateKey, filled: Duration) {
-        self.buckets.apply_update(now, key, filled);
-    }
-
-    /// Returns the next request that need not wait for the limit `key` any longer. Skips the
-    /// requests that have timed out.
-    pub(super) fn next_resumed(
-        &mut self,
-        now: Instant,
-        key: &RateKey,
-        waits: &mut Waits,
-    ) -> Option<RateCheck> {
-        while let Some(limit) = self.deferred.first_pending_limit(key)
-            && !self.buckets.would_defer(now, limit)
-            && let Some(check) = self.deferred.pop(key)
-        {
-            if waits.finish(check.request.wait()) {
-                return Some(check);
-            }
-        }
-        None
-    }
-
-    /// Takes the usage that the control plane has yet to learn of.
-    #[inline]
-    pub(super) fn take_usage(&mut self) -> Option<Vec<(RateKey, Duration)>> {
-        self.buckets.take_updates()
     }
 }
 
@@ -175,7 +102,7 @@ fn tenant_limit(io: &Io, endpoint: &EndpointId) -> Option<RateLimit> {
 
 /// The requests that wait for a receipt, by rate limit and in the order of their arrival.
 #[derive(Default, Debug)]
-struct DeferredRequests {
+pub(super) struct DeferredRequests {
     queues: BTreeMap<RateKey, VecDeque<RateCheck>>,
     total: usize,
 }
@@ -183,23 +110,23 @@ struct DeferredRequests {
 impl DeferredRequests {
     /// Returns whether another request may wait for `limit`. More than one bucket's worth of
     /// requests could not be admitted anyway.
-    fn has_capacity(&self, limit: &RateLimit) -> bool {
+    pub(super) fn has_capacity(&self, limit: &RateLimit) -> bool {
         let waiting = self.queues.get(&limit.key).map_or(0, VecDeque::len);
         self.total < DEFERRED_MAX
             && u32::try_from(waiting).is_ok_and(|count| count < limit.requests_per_second)
     }
 
-    fn push(&mut self, key: RateKey, check: RateCheck) {
+    pub(super) fn push(&mut self, key: RateKey, check: RateCheck) {
         self.total += 1;
         self.queues.entry(key).or_default().push_back(check);
     }
 
     /// Returns the limit that the first request in the queue of `key` waits for.
-    fn first_pending_limit(&self, key: &RateKey) -> Option<&RateLimit> {
+    pub(super) fn first_pending_limit(&self, key: &RateKey) -> Option<&RateLimit> {
         self.queues.get(key)?.front()?.limits.iter().flatten().next()
     }
 
-    fn pop(&mut self, key: &RateKey) -> Option<RateCheck> {
+    pub(super) fn pop(&mut self, key: &RateKey) -> Option<RateCheck> {
         let queue = self.queues.get_mut(key)?;
         let check = queue.pop_front()?;
         if queue.is_empty() {

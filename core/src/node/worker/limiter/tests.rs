@@ -43,7 +43,7 @@ fn request_beyond_a_workers_share_resumes_with_the_receipt() {
     assert!(limiter.next_resumed(at(0), &receipt.key).is_none());
     limiter.on_rate_receipt(at(0), &receipt);
     let check = limiter.next_resumed(at(0), &receipt.key).unwrap();
-    assert_eq!(check.request().origin().1, serial);
+    assert_eq!(check.request.origin().1, serial);
     assert_eq!(limiter.deadline(), None);
 }
 

@@ -4,8 +4,6 @@
 
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::basics::time::Instant;
-use crate::basics::timers::TimerQueue;
 use crate::node::message::CallId;
 
 /// What waits for which answer of the control plane.
@@ -19,33 +17,12 @@ pub(in crate::node::worker) enum Wait {
     Upstream(CallId),
 }
 
-/// The waits in progress, each with its deadline.
-#[derive(Default, Debug)]
-pub(super) struct Waits(TimerQueue<Wait>);
-
-impl Waits {
-    pub(super) fn begin(&mut self, now: Instant, wait: Wait) {
-        let timeout = match wait {
-            Wait::Quota(_) | Wait::RateLimit(..) => DECISION_TIMEOUT,
-            Wait::Upstream(_) => UPSTREAM_TIMEOUT,
-        };
-        self.0.schedule(wait, Some(now + timeout));
-    }
-
-    /// Ends a wait. Returns `false` if it has already timed out, so that the answer is too late.
-    pub(super) fn finish(&mut self, wait: Wait) -> bool {
-        let before = self.0.len();
-        self.0.forget(wait);
-        self.0.len() < before
-    }
-
-    /// Removes and returns a wait that has timed out.
-    pub(super) fn expire(&mut self, now: Instant) -> Option<Wait> {
-        self.0.pop(now)
-    }
-
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.0.deadline()
+impl Wait {
+    pub(super) const fn timeout(self) -> Duration {
+        match self {
+            Self::Quota(_) | Self::RateLimit(..) => DECISION_TIMEOUT,
+            Self::Upstream(_) => UPSTREAM_TIMEOUT,
+        }
     }
 }
 
