@@ -17,13 +17,13 @@ use crate::node::api::management::{
 };
 use crate::node::api::problems::Problems;
 use crate::node::api::query::endpoints::{EndpointQuery, EndpointsQuery};
+use crate::node::api::query::history::HistoryQuery;
 use crate::node::api::query::members::{GossipQuery, NodesQuery};
 use crate::node::api::query::metrics::MetricsQuery;
 use crate::node::api::query::revocations::{RevocationsQuery, RevokeQuery};
 use crate::node::api::query::tunnels::TunnelsQuery;
 use crate::node::api::query::{
-    Job, PART_PREFIX, Parameters, Query, QueryError, certificates, history, overview,
-    percent_decoded,
+    Job, PART_PREFIX, Parameters, Query, QueryError, certificates, overview, percent_decoded,
 };
 use crate::node::api::traffic;
 use crate::node::model::status::report::AdminPage;
@@ -58,16 +58,16 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/status/certificates", |to| {
         Ok(cluster_query(to, certificates::CertificatesQuery::parse))
     }),
-    ("GET", "/status/agents", |to| Ok(cluster_query(to, history::AgentsQuery::parse))),
-    ("GET", "/status/offline", |to| Ok(cluster_query(to, history::OfflineQuery::parse))),
-    ("GET", "/status/history", |to| Ok(cluster_query(to, history::UnattributedQuery::parse))),
-    ("GET", "/status/history/*", |to| Ok(cluster_query(to, history::EndpointQuery::parse))),
+    ("GET", "/status/agents", |to| Ok(cluster_query(to, HistoryQuery::agents))),
+    ("GET", "/status/offline", |to| Ok(cluster_query(to, HistoryQuery::offline))),
+    ("GET", "/status/history", |to| Ok(cluster_query(to, HistoryQuery::unattributed))),
+    ("GET", "/status/history/*", |to| Ok(cluster_query(to, HistoryQuery::endpoint))),
     ("GET", "/status/traffic", |to| Ok(cluster_query(to, traffic::SummaryQuery::parse))),
     ("GET", "/status/traffic/endpoints", |to| Ok(cluster_query(to, traffic::ListQuery::parse))),
     ("GET", "/status/traffic/endpoints/*", |to| Ok(cluster_query(to, traffic::DetailQuery::parse))),
     ("GET", "/status/clients", |to| Ok(cluster_query(to, traffic::ClientsQuery::parse))),
-    ("GET", "/status/failures", |to| Ok(cluster_query(to, traffic::FailuresQuery::parse))),
-    ("GET", "/status/requests/*", |to| Ok(cluster_query(to, traffic::RequestTraceQuery::parse))),
+    ("GET", "/status/failures", |to| Ok(cluster_query(to, traffic::TracesQuery::failures))),
+    ("GET", "/status/requests/*", |to| Ok(cluster_query(to, traffic::TracesQuery::with_id))),
     ("POST", "/certificates/renew", parse_renewal),
     ("POST", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),
     ("DELETE", "/revocations", |to| parse_revocation(to, Revoked::Endpoint)),

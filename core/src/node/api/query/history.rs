@@ -7,83 +7,40 @@ use super::{Answer, Context, Parameters, Query, QueryError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
-use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
+use crate::cluster::history::view::{AgentFilter, OfflineFilter, Window};
 use crate::node::api::node_view::NodeView;
 use crate::routing::{AgentState, EndpointId, RouteKey};
 use ipnet::IpNet;
 
-/// The query for the history of one endpoint.
+/// A query for one of the lists in the history.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct EndpointQuery(EndpointId, Window);
-
-/// The query for the events that belong to no endpoint.
-#[derive(Clone, Debug)]
-pub(in crate::node) struct UnattributedQuery(Window);
-
-/// The query for the offline endpoints.
-#[derive(Clone, Debug)]
-pub(in crate::node) struct OfflineQuery(OfflineFilter, Window);
-
-/// The query for the connected agents.
-#[derive(Clone, Debug)]
-pub(in crate::node) struct AgentsQuery(AgentFilter, usize);
-
-impl EndpointQuery {
-    pub(crate) fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
-        Ok(Self(rest.parse()?, parse_window(parameters)?))
-    }
+pub(in crate::node) enum HistoryQuery {
+    /// The history of one endpoint.
+    Endpoint(EndpointId, Window),
+    /// The events that belong to no endpoint.
+    Unattributed(Window),
+    /// The offline endpoints.
+    Offline(OfflineFilter, Window),
+    /// The connected agents, and the page size.
+    Agents(AgentFilter, usize),
 }
 
-impl Query for EndpointQuery {
-    const QUERIES_WORKERS: bool = false;
-    type Part = ();
-
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
-        cx.require_endpoint(&RouteKey::decode(self.0.clone()))?;
-        Ok(Answer::json(&history(node, cx)?.endpoint(cx.now, &self.0, self.1)))
+impl HistoryQuery {
+    pub(crate) fn endpoint(rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        Ok(Self::Endpoint(rest.parse()?, parse_window(parameters)?))
     }
-}
 
-impl UnattributedQuery {
-    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
-        parse_window(parameters).map(Self)
+    pub(crate) fn unattributed(_: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+        parse_window(parameters).map(Self::Unattributed)
     }
-}
 
-impl Query for UnattributedQuery {
-    const QUERIES_WORKERS: bool = false;
-    type Part = ();
-
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
-        Ok(Answer::json(&history(node, cx)?.unattributed(cx.now, self.0)))
-    }
-}
-
-impl OfflineQuery {
-    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    pub(crate) fn offline(_: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let reason = parameters.take_with("reason", Cause::from_name)?;
         let filter = OfflineFilter { search: parameters.take("search"), reason };
-        Ok(Self(filter, parse_window(parameters)?))
+        Ok(Self::Offline(filter, parse_window(parameters)?))
     }
-}
 
-impl Query for OfflineQuery {
-    const QUERIES_WORKERS: bool = false;
-    type Part = ();
-
-    fn merge(&self, (): &mut (), (): ()) {}
-
-    fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
-        Ok(Answer::json(&history(node, cx)?.offline(cx.now, &self.0, self.1)))
-    }
-}
-
-impl AgentsQuery {
-    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+    pub(crate) fn agents(_: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let network = |text: &str| {
             let address =
                 || text.parse().ok().map(|address: IpAddr| IpNet::from(address.to_canonical()));
@@ -103,25 +60,32 @@ impl AgentsQuery {
             state: parameters.take_with("state", state)?,
             after: parameters.take_with("after", AgentFilter::parse_cursor)?,
         };
-        Ok(Self(filter, parse_limit(parameters)?))
+        Ok(Self::Agents(filter, parse_limit(parameters)?))
     }
 }
 
-impl Query for AgentsQuery {
+impl Query for HistoryQuery {
     const QUERIES_WORKERS: bool = false;
     type Part = ();
 
     fn merge(&self, (): &mut (), (): ()) {}
 
     fn finish(&self, node: &NodeView<'_>, cx: &Context<'_>, (): ()) -> Result<Answer, QueryError> {
-        Ok(Answer::json(&history(node, cx)?.agents(cx.now, &self.0, self.1)))
+        if let Self::Endpoint(id, _) = self {
+            cx.require_endpoint(&RouteKey::decode(id.clone()))?;
+        }
+        let Some(history) = node.history else {
+            let message = "this node keeps no history, because history.retention is 0";
+            return Err(QueryError::new(Reason::NotImplemented, message));
+        };
+        let view = history.view(cx.tenant_filter());
+        Ok(match self {
+            Self::Endpoint(id, window) => Answer::json(&view.endpoint(cx.now, id, *window)),
+            Self::Unattributed(window) => Answer::json(&view.unattributed(cx.now, *window)),
+            Self::Offline(filter, window) => Answer::json(&view.offline(cx.now, filter, *window)),
+            Self::Agents(filter, limit) => Answer::json(&view.agents(cx.now, filter, *limit)),
+        })
     }
-}
-
-fn history<'a>(node: &NodeView<'a>, cx: &Context<'a>) -> Result<View<'a>, QueryError> {
-    let message = "this node keeps no history, because history.retention is 0";
-    let view = node.history.map(|history| history.view(cx.tenant_filter()));
-    view.ok_or_else(|| QueryError::new(Reason::NotImplemented, message))
 }
 
 fn parse_window(parameters: &mut Parameters) -> Result<Window, QueryError> {

@@ -15,7 +15,7 @@ pub(in crate::node) use detail::DetailQuery;
 pub(in crate::node) use json::millis;
 pub(in crate::node) use list::ListQuery;
 pub(in crate::node) use part::TrafficPart;
-pub(in crate::node) use requests::{FailuresQuery, RequestTraceQuery};
+pub(in crate::node) use requests::TracesQuery;
 pub(in crate::node) use summary::SummaryQuery;
 
 use crate::basics::prelude::*;

@@ -12,91 +12,44 @@ use crate::node::model::roster::Absence;
 use crate::proxy::traffic::{Attempt, Cause, Diagnosis, Trace};
 use crate::routing::{EndpointId, Protocol, Target, TenantFilter};
 
-/// The query for the latest traces of one endpoint, or of all.
+/// The query for the latest traces that match its filters.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct FailuresQuery {
+pub(in crate::node) struct TracesQuery {
     endpoint: Option<EndpointId>,
+    /// The request ID. Clients can choose and reuse IDs, so several traces can match.
+    id: Option<String>,
     limit: usize,
 }
 
-/// The query for the traces with one request ID. Clients can choose and reuse IDs.
-#[derive(Clone, Debug)]
-pub(in crate::node) struct RequestTraceQuery {
-    id: String,
-}
-
-impl FailuresQuery {
-    pub(crate) fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
+impl TracesQuery {
+    /// Parses the query for the traces of one endpoint, or of all.
+    pub(crate) fn failures(_rest: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let limit = to_usize(parameters.take_number("limit", 1..=100)?.unwrap_or(20));
-        Ok(Self { endpoint: parameters.take_parsed("endpoint")?, limit })
-    }
-}
-
-impl Query for FailuresQuery {
-    type Part = Requests;
-
-    fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Requests) {
-        let wanted = self.endpoint.as_ref();
-        *part = Requests::newest(node, cx, self.limit, |trace| {
-            wanted.is_none() || trace.endpoint.as_ref().map(|key| &key.id) == wanted
-        });
+        Ok(Self { endpoint: parameters.take_parsed("endpoint")?, id: None, limit })
     }
 
-    fn merge(&self, part: &mut Requests, other: Requests) {
-        part.add(other, self.limit);
-    }
-
-    fn finish(
-        &self,
-        _: &NodeView<'_>,
-        _: &Context<'_>,
-        part: Requests,
-    ) -> Result<Answer, QueryError> {
-        Ok(Answer::json(&part))
-    }
-}
-
-impl RequestTraceQuery {
-    pub(crate) fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, QueryError> {
+    /// Parses the query for the traces with one request ID.
+    pub(crate) fn with_id(rest: &str, _parameters: &mut Parameters) -> Result<Self, QueryError> {
         if !(1..=128).contains(&rest.len()) {
             return Err(QueryError::new(
                 Reason::InvalidQuery,
                 "a request ID has 1 to 128 characters",
             ));
         }
-        Ok(Self { id: rest.into() })
+        Ok(Self { endpoint: None, id: Some(rest.into()), limit: SAME_ID_MAX })
+    }
+
+    fn is_match(&self, trace: &Trace) -> bool {
+        let endpoint = trace.endpoint.as_ref().map(|key| &key.id);
+        self.endpoint.as_ref().is_none_or(|wanted| endpoint == Some(wanted))
+            && self.id.as_ref().is_none_or(|wanted| trace.id == *wanted)
     }
 }
 
-impl Query for RequestTraceQuery {
+impl Query for TracesQuery {
     type Part = Requests;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut Requests) {
-        *part = Requests::newest(node, cx, SAME_ID_MAX, |trace| trace.id == self.id);
-    }
-
-    fn merge(&self, part: &mut Requests, other: Requests) {
-        part.add(other, SAME_ID_MAX);
-    }
-
-    fn finish(
-        &self,
-        _: &NodeView<'_>,
-        _: &Context<'_>,
-        part: Requests,
-    ) -> Result<Answer, QueryError> {
-        Ok(Answer::json(&part))
-    }
-}
-
-impl Requests {
-    /// Returns up to `limit` of a node's traces that are `wanted`.
-    fn newest(
-        node: &NodeView<'_>,
-        cx: &Context<'_>,
-        limit: usize,
-        wanted: impl Fn(&Trace) -> bool,
-    ) -> Self {
         let tenant = cx.tenant_filter();
         let is_covered = |trace: &&Trace| {
             trace.endpoint.as_ref().map_or(tenant.is_all(), |key| {
@@ -104,18 +57,27 @@ impl Requests {
             })
         };
         // Traces from one turn of the event loop have the same time, so their position decides.
-        let found = node.traffic.traces().filter(is_covered).filter(|trace| wanted(trace));
+        let found = node.traffic.traces().filter(is_covered).filter(|trace| self.is_match(trace));
         let mut found: Vec<_> = found.enumerate().collect();
-        let newest = sorted_page(&mut found, 0, limit, |(at, one), (other_at, other)| {
+        let newest = sorted_page(&mut found, 0, self.limit, |(at, one), (other_at, other)| {
             (other.ended_at, other_at).cmp(&(one.ended_at, at))
         });
-        Self { requests: newest.iter().map(|(_, trace)| Request::new(trace, node, cx)).collect() }
+        part.requests = newest.iter().map(|(_, trace)| Request::new(trace, node, cx)).collect();
     }
 
-    fn add(&mut self, mut other: Self, limit: usize) {
-        self.requests.append(&mut other.requests);
-        self.requests.sort_by(|one, other| one.age_ms.total_cmp(&other.age_ms));
-        self.requests.truncate(limit);
+    fn merge(&self, part: &mut Requests, other: Requests) {
+        part.requests.extend(other.requests);
+        part.requests.sort_by(|one, other| one.age_ms.total_cmp(&other.age_ms));
+        part.requests.truncate(self.limit);
+    }
+
+    fn finish(
+        &self,
+        _: &NodeView<'_>,
+        _: &Context<'_>,
+        part: Requests,
+    ) -> Result<Answer, QueryError> {
+        Ok(Answer::json(&part))
     }
 }
 
