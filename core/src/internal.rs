@@ -206,10 +206,9 @@ pub mod server {
 
 /// The pages and the metrics that the shell renders.
 pub mod status {
-    pub use crate::node::model::status::report::{
-        AdminPage, ControlPlaneMetrics, HealthMetrics, Render,
+    pub use crate::node::model::status::{
+        AdminPage, ControlPlaneMetrics, GossipStatus, HealthMetrics, Metrics, NodeStatus, Render,
     };
-    pub use crate::node::model::status::{GossipStatus, Metrics, NodeStatus};
     pub use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
 }
 

@@ -14,7 +14,7 @@ use crate::node::api::admin::routes::{Route, is_for_tenants, route};
 use crate::node::api::admin::{Caller, Request};
 use crate::node::connections::admit::Admission;
 use crate::node::connections::check::Decision;
-use crate::node::model::status::report::AdminPage;
+use crate::node::model::status::AdminPage;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::{framing, server as http1};
 use crate::proxy::local_response::{self, Reply};

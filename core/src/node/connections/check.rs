@@ -16,7 +16,7 @@ use crate::node::model::access::Access;
 use crate::node::model::login::flow::{BrowserBinding, LoginRequest, Outcome};
 use crate::node::model::login::session::Session;
 use crate::node::model::login::site::Site;
-use crate::node::model::status::report::AdminPage;
+use crate::node::model::status::AdminPage;
 use crate::proxy::local_response::Reply;
 use crate::routing::{EndpointId, RouteKey};
 

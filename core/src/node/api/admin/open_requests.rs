@@ -8,8 +8,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::node::api::query::revocations::RevokeQuery;
 use crate::node::model::fair_shares::FairShares;
-use crate::node::model::status::Renderer;
-use crate::node::model::status::report::AdminPage;
+use crate::node::model::status::{AdminPage, Renderer};
 use crate::proxy::local_response::{self, Reply};
 
 /// The connections that wait for a [`Response`], each with its timeout.

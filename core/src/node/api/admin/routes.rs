@@ -26,7 +26,7 @@ use crate::node::api::query::{
     Job, PART_PREFIX, Parameters, Query, QueryError, certificates, overview, percent_decoded,
 };
 use crate::node::api::traffic;
-use crate::node::model::status::report::AdminPage;
+use crate::node::model::status::AdminPage;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::exposition::negotiate_format;
 use crate::proxy::local_response::{self, Reply};

@@ -25,8 +25,7 @@ use crate::node::api::problems::{Digests, FileStatus};
 use crate::node::model::certificates::{AcmeReport, Row};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
-use crate::node::model::status::entries::{AvoidedUpstreams, TunnelHealth};
-use crate::node::model::status::report::HealthMetrics;
+use crate::node::model::status::HealthMetrics;
 use crate::proxy::traffic::{STEPS, Store};
 use crate::routing::{RouteKey, Routes, Target, Upstream};
 
@@ -90,6 +89,24 @@ pub(in crate::node) trait UpstreamHealth {
     /// Returns the unhealthy and the ejected upstreams of `endpoint`, provided that another
     /// upstream works. Other nodes report their own unhealthy tunnels.
     fn failed_replicas(&self, now: Instant, routes: &Routes, endpoint: &RouteKey) -> Vec<Target>;
+}
+
+/// The reasons, other than a pause, for which load balancing avoids a tunnel.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(in crate::node) struct TunnelHealth {
+    /// Whether the agent reports that its service is unhealthy.
+    pub(in crate::node) unhealthy: bool,
+    /// Whether a worker has ejected the tunnel.
+    pub(in crate::node) ejected: bool,
+}
+
+/// The numbers of an endpoint's upstreams that load balancing avoids.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(in crate::node) struct AvoidedUpstreams {
+    /// The number of upstreams whose agent is paused or unhealthy.
+    pub(in crate::node) unavailable: u64,
+    /// The number of other upstreams that the responding node has ejected.
+    pub(in crate::node) ejected: u64,
 }
 
 impl<'a> NodeView<'a> {

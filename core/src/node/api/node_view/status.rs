@@ -9,8 +9,7 @@ use crate::cluster::gossip::directory::Replica;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, State, View};
 use crate::node::api::query::overview::Health;
 use crate::node::api::traffic::millis;
-use crate::node::model::status::report::ControlPlaneMetrics;
-use crate::node::model::status::{GossipStatus, LISTED_NODES_MAX, NodeStatus};
+use crate::node::model::status::{ControlPlaneMetrics, GossipStatus, LISTED_NODES_MAX, NodeStatus};
 use crate::routing::{PeerHealth, RouteKey, Target, TenantFilter};
 
 impl NodeView<'_> {

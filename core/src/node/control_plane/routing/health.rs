@@ -7,10 +7,9 @@ use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::log_event::LogEvent;
-use crate::node::api::node_view::UpstreamHealth;
+use crate::node::api::node_view::{AvoidedUpstreams, TunnelHealth, UpstreamHealth};
 use crate::node::message::ToWorker;
-use crate::node::model::status::entries::{AvoidedUpstreams, TunnelHealth};
-use crate::node::model::status::report::HealthMetrics;
+use crate::node::model::status::HealthMetrics;
 use crate::routing::{
     AgentState, EjectionChange, Peers, RouteKey, Routes, Target, TunnelState, Upstream,
 };

@@ -1,18 +1,20 @@
 //! The data that status queries share, and the values of the metrics.
 
-pub(crate) mod entries;
 mod paging;
 mod renderer;
-pub(crate) mod report;
 
 pub(crate) use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
 pub(in crate::node) use paging::{Paging, TunnelKey, parse_tunnel_cursor, tunnel_cursor};
-pub use renderer::Renderer;
+pub use renderer::{AdminPage, Render, Renderer};
 
+use crate::basics::memory::MemoryBudget;
 use crate::basics::prelude::*;
+use crate::cluster::api::problems::Problem;
 use crate::cluster::gossip::{self, State};
+use crate::node::model::certificates::AcmeReport;
 use crate::node::model::counters::Counters;
-use report::ControlPlaneMetrics;
+use crate::proxy::traffic::Counts;
+use crate::routing::{EndpointId, RouteKey};
 
 /// Node-wide status values.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,6 +66,49 @@ pub struct Metrics {
     pub control_plane: ControlPlaneMetrics,
     /// The format that the client accepts.
     pub format: Format,
+}
+
+/// The metrics of the control plane's subsystems.
+#[derive(Clone, Default, Debug)]
+#[non_exhaustive]
+pub struct ControlPlaneMetrics {
+    /// The number of unexpired revocations.
+    pub revocations: usize,
+    /// Whether writes to storage fail or hang.
+    pub storage_failing: bool,
+    /// The seconds by which the node's clock is ahead of the cluster's.
+    pub clock_skew: i64,
+    /// Whether the node is alone although its seeds name other nodes.
+    pub isolated: bool,
+    /// For each port with TLS, by name: the earliest time at which the renewal of a certificate is
+    /// overdue, in Unix seconds.
+    pub renew_by: BTreeMap<&'static str, u64>,
+    /// The state of the automatic certificates.
+    pub acme: Arc<AcmeReport>,
+    /// The upstreams that load balancing avoids.
+    pub health: HealthMetrics,
+    /// The node's memory budget.
+    pub memory: MemoryBudget,
+    /// The address and the TCP endpoint of each fixed port.
+    pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// The problems that this node's own part of `/status/problems` yields, without names.
+    pub problems: Vec<Problem>,
+    /// The counters by routing key. `None` stands for all endpoints beyond the limit.
+    pub traffic: Vec<(Option<RouteKey>, Counts)>,
+}
+
+/// The metrics about the upstreams that load balancing avoids.
+#[derive(Clone, Copy, Default, Debug)]
+#[non_exhaustive]
+pub struct HealthMetrics {
+    /// The number of this node's tunnels whose agent is paused.
+    pub paused: usize,
+    /// The number of this node's tunnels whose service is unhealthy.
+    pub unhealthy: usize,
+    /// The number of ejected targets. Another node counts once for each endpoint.
+    pub ejected: usize,
+    /// The total number of ejections.
+    pub ejections: u64,
 }
 
 /// The path prefix of the status API on the gossip port, where nodes query each other.

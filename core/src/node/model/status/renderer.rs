@@ -1,8 +1,26 @@
-//! The function with which the driver formats the admin port's pages.
+//! The admin port's pages, and the function with which the driver formats them.
 
-use super::report::{AdminPage, Render};
+use super::{Metrics, RenderedPage};
 use crate::basics::reason::Reason;
 use crate::proxy::local_response::{self, Reply};
+
+/// A page that the admin port serves.
+#[derive(Clone, Copy, Debug)]
+pub enum AdminPage<'a> {
+    /// The HTML status page, which loads its data from the status API.
+    Home,
+    /// The status page's JavaScript.
+    Script,
+    /// The status page's style sheet.
+    Style,
+    /// The `OpenAPI` description of the status API.
+    OpenApi,
+    /// The metrics of the node.
+    Metrics(&'a Metrics),
+}
+
+/// A pure function that renders an admin page. The shell supplies it.
+pub type Render = fn(AdminPage<'_>) -> RenderedPage;
 
 /// The function that formats the pages and the metrics. With the default, their routes return 404.
 #[derive(Clone, Copy, Default, Debug)]
