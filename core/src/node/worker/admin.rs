@@ -35,7 +35,7 @@ impl Worker {
 
     /// Returns the number of calls in flight that clients and other nodes started on this worker.
     pub fn calls(&self) -> u64 {
-        self.router.calls()
+        self.router.loads().total()
     }
 
     /// Returns the counts of all client requests so far, by outcome.

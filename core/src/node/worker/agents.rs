@@ -74,7 +74,7 @@ impl Worker {
 
     /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
     pub(super) fn suspect_tunnel(&mut self, target: Target) {
-        self.router.suspect_tunnel(target);
+        self.router.loads_mut().suspect(target);
         if let Target::Tunnel { worker, conn } = target
             && worker == self.io.id
         {

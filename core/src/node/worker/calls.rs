@@ -293,7 +293,7 @@ impl Worker {
             self.send_to_callee(remainder.target(), call, event);
         }
         if remainder.is_finished() {
-            self.router.release(remainder.target(), remainder.load_tag());
+            self.router.loads_mut().release(remainder.target(), remainder.load_tag());
         } else {
             self.unsent_bodies.insert(call, remainder);
         }

@@ -34,11 +34,11 @@ impl Worker {
             }
             Action::ToCaller(call, stream_event) => self.send_to_caller(call, stream_event),
             Action::DetachBody(call, rest) => self.forward_unsent_body(call, rest),
-            Action::ReleaseTarget(target, tag) => self.router.release(target, tag),
-            Action::BeginSession(target, tag) => self.router.begin_session(target, tag),
-            Action::AvoidTarget(target) => self.router.avoid_tunnel(self.io.now(), target),
+            Action::ReleaseTarget(target, tag) => self.router.loads_mut().release(target, tag),
+            Action::BeginSession(target, tag) => self.router.loads_mut().begin_session(target, tag),
+            Action::AvoidTarget(target) => self.router.loads_mut().avoid(self.io.now(), target),
             Action::MarkBusy(target) => {
-                if self.router.mark_busy(self.io.now(), target) {
+                if self.router.loads_mut().mark_busy(self.io.now(), target) {
                     self.io.send_to_control_plane(ToControlPlane::TargetBusy(target));
                 }
             }
@@ -92,7 +92,7 @@ impl Worker {
             Action::TunnelRetired => self.retire_tunnel(conn),
             Action::LinkUp(instance) => self.on_link_up(instance),
             Action::LinkSilenceChanged(instance) => self.on_link_silence_changed(instance),
-            Action::LinkDraining(instance) => self.router.mark_draining(instance),
+            Action::LinkDraining(instance) => self.router.nodes_mut().mark_draining(instance),
             Action::LinkDown(instance, why) => self.on_link_down(instance, conn, why),
             Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
             Action::UntrustedProxy(found) => self.report_untrusted_proxy(*found),
@@ -183,7 +183,7 @@ impl Worker {
                 self.conns.with_agent(&self.io, conn, |agent, _| agent.send_access_report(&report));
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
-            ToWorker::NodeDistances(distances) => self.router.set_node_distances(distances),
+            ToWorker::NodeDistances(distances) => self.router.nodes_mut().set_distances(distances),
             ToWorker::SyncResponse { to, bytes } => {
                 self.reply(to, local_response::ok(b"application/octet-stream", &bytes));
             }
@@ -194,8 +194,10 @@ impl Worker {
             ToWorker::ProbeTunnel(conn) => {
                 self.conns.with_agent(&self.io, conn, AgentConnection::probe_urgently);
             }
-            ToWorker::ClearSuspicion(target) => self.router.trust_tunnel(target),
-            ToWorker::TargetBusy(target) => _ = self.router.mark_busy(self.io.now(), target),
+            ToWorker::ClearSuspicion(target) => self.router.loads_mut().trust(target),
+            ToWorker::TargetBusy(target) => {
+                self.router.loads_mut().mark_busy(self.io.now(), target);
+            }
             ToWorker::ShedAgents(count) => self.shed_agents(count),
             ToWorker::DeferMoves => self.defer_moves(),
             ToWorker::AskAllToMove => self.ask_all_to_move(),
@@ -315,7 +317,8 @@ impl Worker {
     pub(super) fn perform_step(&mut self, step: Step) {
         match step {
             Step::ReportDraining => {
-                self.io.send_to_control_plane(ToControlPlane::Draining(self.router.calls()));
+                let calls = self.router.loads().total();
+                self.io.send_to_control_plane(ToControlPlane::Draining(calls));
             }
             Step::CloseListeners(ports) => {
                 self.public_ports.stop(self.lifecycle.keeps_udp_ports());
@@ -341,7 +344,7 @@ impl Worker {
                 }
             }
             Step::ReportInterrupted => {
-                let calls = self.router.calls();
+                let calls = self.router.loads().total();
                 self.io.send_to_control_plane(ToControlPlane::Closed(calls));
             }
             Step::DropAllButQueries => {

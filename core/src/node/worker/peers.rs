@@ -21,7 +21,7 @@ impl Worker {
         let gone = self.links.on_new_peers(&peers);
         let before = tunnels::node_count(self.router.peers());
         let node_count = tunnels::node_count(&peers);
-        self.router.set_peers(peers);
+        self.router.nodes_mut().set_peers(peers);
         if node_count != before {
             for (_, conn) in self.tunnels.serving() {
                 tunnels::send_node_count(&self.io, &mut self.conns, conn, node_count);
@@ -38,7 +38,7 @@ impl Worker {
     pub(super) fn avoid_node(&mut self, instance: InstanceId) {
         let now = self.io.now();
         if !self.links.any(&self.conns, instance, OutboundLink::is_up) {
-            self.router.mark_link_failed(now, instance, &self.io.config.limits);
+            self.router.nodes_mut().start_backoff(instance, now, &self.io.config.limits);
         }
         for conn in self.links.to(instance) {
             self.conns.with_link(*conn, |link| link.probe_urgently(now));
@@ -54,7 +54,7 @@ impl Worker {
     ) {
         let begins = matches!(event, StreamEvent::Request { .. });
         let link = if begins {
-            let is_any_silent = self.router.has_silent_link(instance);
+            let is_any_silent = self.router.nodes().is_silent(instance);
             self.links
                 .with_capacity(&self.conns, instance, is_any_silent)
                 .or_else(|| self.dial_link(instance))
@@ -65,7 +65,7 @@ impl Worker {
             Some(conn) => {
                 let now = self.io.now();
                 let may_be_retry =
-                    begins && self.router.has_new_link_failure(now, &self.io.config.limits);
+                    begins && self.router.nodes().has_new_failure(now, &self.io.config.limits);
                 if let StreamEvent::Request { head, .. } = &mut event {
                     epochs::add_to_call(&self.io.snapshot.registry, head);
                 }
@@ -87,7 +87,7 @@ impl Worker {
     }
 
     pub(super) fn on_link_up(&mut self, instance: InstanceId) {
-        self.router.mark_link_up(self.io.now(), instance);
+        self.router.nodes_mut().mark_up(instance, self.io.now());
         self.reporter.count(Count::LinkOpened);
         let event = self.links.log_up(instance, self.router.peers());
         self.io.actions.extend(event.map(Action::Note));
@@ -116,7 +116,7 @@ impl Worker {
     /// load balancer can choose another node. Other clients are released by their next response.
     fn release_clients_if_cut_off(&mut self) {
         let has_silent_link =
-            self.router.peers().keys().any(|node| self.router.has_silent_link(*node));
+            self.router.peers().keys().any(|node| self.router.nodes().is_silent(*node));
         if self.io.snapshot.is_cut_off && has_silent_link {
             self.conns.for_each(&self.io, |entry, now| {
                 if matches!(entry.kind, Kind::Http2(_)) {
@@ -137,8 +137,8 @@ impl Worker {
         let mut starts_backoff = false;
         if why.is_some() {
             self.reporter.count(Count::LinkLost);
-            starts_backoff =
-                self.router.mark_link_failed(self.io.now(), instance, &self.io.config.limits);
+            let limits = &self.io.config.limits;
+            starts_backoff = self.router.nodes_mut().start_backoff(instance, self.io.now(), limits);
         }
         if starts_backoff {
             self.io.send_to_control_plane(ToControlPlane::LinkLost(instance));
@@ -169,6 +169,6 @@ impl Worker {
     /// Records whether a link to `node` is silent, and returns that fact if it is new.
     fn update_silence(&mut self, node: InstanceId) -> Option<bool> {
         let is_silent = self.links.any(&self.conns, node, OutboundLink::is_silent);
-        self.router.set_link_silent(node, is_silent).then_some(is_silent)
+        self.router.nodes_mut().set_silent(node, is_silent).then_some(is_silent)
     }
 }

@@ -38,7 +38,7 @@ impl WorkerView for View<'_> {
     }
 
     fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
-        self.links.states(self.conns, self.router.avoided_nodes(self.io.now()))
+        self.links.states(self.conns, self.router.nodes().avoided(self.io.now()))
     }
 
     fn tunnel_page(&self, paging: &Paging, tenant: TenantFilter<'_>) -> TunnelPage {
@@ -58,7 +58,7 @@ impl WorkerView for View<'_> {
 
     fn counters(&self) -> Counters {
         let mut counters = self.reporter.counters().clone();
-        (counters.calls.on_tunnels, counters.calls.on_links) = self.router.calls_by_kind();
+        (counters.calls.on_tunnels, counters.calls.on_links) = self.router.loads().totals();
         counters.tunnels.serving = self.serving_tunnel_count();
         counters.tunnels.shortcuts = to_u64(self.shortcuts.open_count());
         for (_, state) in self.link_states() {

@@ -21,7 +21,6 @@ mod usability;
 pub(super) use rescue::{Delivery, RescueStep, Surroundings};
 
 use crate::basics::id::{ConnId, InstanceId};
-use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Rng;
@@ -29,8 +28,8 @@ use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
-    EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, NodeDistances, Peers, Protocol,
-    RouteKey, Routes, Target,
+    EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, Peers, Protocol, RouteKey,
+    Routes, Target,
 };
 use flow_moves::FlowMoves;
 use health::{Health, WatchedChoice};
@@ -229,17 +228,6 @@ impl Router {
         self.flow_moves.on_routed(pending, target);
     }
 
-    /// Counts a call as a session instead of a request.
-    pub(super) fn begin_session(&mut self, target: Target, tag: LoadTag) {
-        self.loads.begin_session(target, tag);
-    }
-
-    /// Stops counting a request or a session as load on its target.
-    #[inline]
-    pub(super) fn release(&mut self, target: Target, tag: LoadTag) {
-        self.loads.release(target, tag);
-    }
-
     /// Observes a stream event from the caller of `call`.
     #[inline]
     pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
@@ -279,59 +267,6 @@ impl Router {
         self.routes = routes;
     }
 
-    pub(super) fn set_peers(&mut self, peers: Arc<Peers>) {
-        self.nodes.set_peers(peers);
-    }
-
-    pub(super) fn set_node_distances(&mut self, distances: Arc<NodeDistances>) {
-        self.nodes.set_distances(distances);
-    }
-
-    /// Avoids a tunnel that may be dead, until [`Self::trust_tunnel`].
-    pub(super) fn suspect_tunnel(&mut self, target: Target) {
-        self.loads.suspect(target);
-    }
-
-    /// Records that a suspected tunnel has responded or closed.
-    pub(super) fn trust_tunnel(&mut self, target: Target) {
-        self.loads.trust(target);
-    }
-
-    /// Briefly avoids a tunnel that is full, or whose agent cannot reach its service.
-    pub(super) fn avoid_tunnel(&mut self, now: Instant, target: Target) {
-        self.loads.avoid(now, target);
-    }
-
-    /// Ends the backoff of a node, because a link to the node is up.
-    pub(super) fn mark_link_up(&mut self, now: Instant, node: InstanceId) {
-        self.nodes.mark_up(node, now);
-    }
-
-    /// Records that a node has announced on its link that it accepts no new calls.
-    pub(super) fn mark_draining(&mut self, node: InstanceId) {
-        self.nodes.mark_draining(node);
-    }
-
-    /// Records that large bodies congest a target. Returns whether the other workers need to know.
-    pub(super) fn mark_busy(&mut self, now: Instant, target: Target) -> bool {
-        self.loads.mark_busy(now, target)
-    }
-
-    /// Avoids a node whose link has failed. Returns whether a new backoff period starts.
-    pub(super) fn mark_link_failed(
-        &mut self,
-        now: Instant,
-        node: InstanceId,
-        limits: &Limits,
-    ) -> bool {
-        self.nodes.start_backoff(node, now, limits)
-    }
-
-    /// Records whether a link to a node is silent. Returns whether that is a change.
-    pub(super) fn set_link_silent(&mut self, node: InstanceId, is_silent: bool) -> bool {
-        self.nodes.set_silent(node, is_silent)
-    }
-
     pub(super) fn on_flow_opened(&mut self, now: Instant, conn: ConnId, addresses: Addresses) {
         self.returning_clients.on_flow_opened(now, conn, addresses);
     }
@@ -339,6 +274,16 @@ impl Router {
     pub(super) fn on_flow_closed(&mut self, now: Instant, conn: ConnId, was_assured: bool) {
         self.returning_clients.on_flow_closed(now, conn, was_assured);
         self.flow_moves.on_flow_closed(conn);
+    }
+
+    /// Returns the signals about other nodes, for recording a change.
+    pub(super) const fn nodes_mut(&mut self) -> &mut Nodes {
+        &mut self.nodes
+    }
+
+    /// Returns the targets' loads and the signals about tunnels, for recording a change.
+    pub(super) const fn loads_mut(&mut self) -> &mut Loads {
+        &mut self.loads
     }
 
     pub(super) const fn is_ping(call: CallId) -> bool {
@@ -351,6 +296,14 @@ impl Router {
 
     pub(super) fn routes(&self) -> &Routes {
         &self.routes
+    }
+
+    pub(super) const fn nodes(&self) -> &Nodes {
+        &self.nodes
+    }
+
+    pub(super) const fn loads(&self) -> &Loads {
+        &self.loads
     }
 
     pub(super) fn peers(&self) -> &Peers {
@@ -366,29 +319,6 @@ impl Router {
     pub(super) fn local_tunnel_count(&self, endpoint: &RouteKey) -> usize {
         let upstreams = self.routes.upstreams(endpoint).iter();
         upstreams.filter(|upstream| !upstream.place.is_remote()).count()
-    }
-
-    pub(super) fn has_silent_link(&self, node: InstanceId) -> bool {
-        self.nodes.is_silent(node)
-    }
-
-    /// Returns whether a link has just failed for the first time.
-    pub(super) fn has_new_link_failure(&self, now: Instant, limits: &Limits) -> bool {
-        self.nodes.has_new_failure(now, limits)
-    }
-
-    /// Iterates over the nodes that are avoided because their link has failed.
-    pub(super) fn avoided_nodes(&self, now: Instant) -> impl Iterator<Item = InstanceId> {
-        self.nodes.avoided(now)
-    }
-
-    /// Returns the number of calls in flight to local tunnels and to other nodes, in that order.
-    pub(super) fn calls_by_kind(&self) -> (u64, u64) {
-        self.loads.totals()
-    }
-
-    pub(super) fn calls(&self) -> u64 {
-        self.loads.total()
     }
 
     /// Returns `true` if the router still watches an attempt although no call is in flight.

@@ -8,7 +8,7 @@ use crate::routing::{NodeDistances, PeerHealth, Peers};
 
 /// The other nodes, and the signals about each of them.
 #[derive(Default, Debug)]
-pub(super) struct Nodes {
+pub(in crate::node::worker) struct Nodes {
     peers: Arc<Peers>,
     distances: Arc<NodeDistances>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
@@ -30,14 +30,14 @@ struct LinkBackoff {
 
 impl Nodes {
     /// Replaces the list of nodes, and forgets the signals about those that are no longer in it.
-    pub(super) fn set_peers(&mut self, peers: Arc<Peers>) {
+    pub(in crate::node::worker) fn set_peers(&mut self, peers: Arc<Peers>) {
         self.backoffs.retain(|instance, _| peers.contains_key(instance));
         self.draining.retain(|instance| peers.contains_key(instance));
         self.silent.retain(|instance| peers.contains_key(instance));
         self.peers = peers;
     }
 
-    pub(super) fn set_distances(&mut self, distances: Arc<NodeDistances>) {
+    pub(in crate::node::worker) fn set_distances(&mut self, distances: Arc<NodeDistances>) {
         self.distances = distances;
     }
 
@@ -46,7 +46,7 @@ impl Nodes {
     ///
     /// Returns whether a new backoff period starts. A failure during a backoff period does not
     /// start a new one, because the node was then only tried as a last resort.
-    pub(super) fn start_backoff(
+    pub(in crate::node::worker) fn start_backoff(
         &mut self,
         instance: InstanceId,
         now: Instant,
@@ -68,7 +68,7 @@ impl Nodes {
     }
 
     /// Ends the backoff for the node with the ID `instance`, because a link to it is up.
-    pub(super) fn mark_up(&mut self, instance: InstanceId, now: Instant) {
+    pub(in crate::node::worker) fn mark_up(&mut self, instance: InstanceId, now: Instant) {
         if let Some(avoided) = self.backoffs.get_mut(&instance) {
             avoided.until = now;
             avoided.up_since = Some(now);
@@ -76,14 +76,18 @@ impl Nodes {
     }
 
     /// Records that a node has announced on the link that it accepts no new calls.
-    pub(super) fn mark_draining(&mut self, instance: InstanceId) {
+    pub(in crate::node::worker) fn mark_draining(&mut self, instance: InstanceId) {
         if self.peers.contains_key(&instance) {
             self.draining.insert(instance);
         }
     }
 
     /// Records whether a link to a node is silent. Returns whether that is a change.
-    pub(super) fn set_silent(&mut self, instance: InstanceId, is_silent: bool) -> bool {
+    pub(in crate::node::worker) fn set_silent(
+        &mut self,
+        instance: InstanceId,
+        is_silent: bool,
+    ) -> bool {
         if is_silent { self.silent.insert(instance) } else { self.silent.remove(&instance) }
     }
 
@@ -117,7 +121,7 @@ impl Nodes {
         self.backoffs.get(&instance).is_some_and(|avoided| now < avoided.until)
     }
 
-    pub(super) fn is_silent(&self, instance: InstanceId) -> bool {
+    pub(in crate::node::worker) fn is_silent(&self, instance: InstanceId) -> bool {
         self.silent.contains(&instance)
     }
 
@@ -127,14 +131,17 @@ impl Nodes {
 
     /// Returns whether a link has just failed for the first time. Packet loss can explain that, and
     /// the next links carry the last attempts of its calls.
-    pub(super) fn has_new_failure(&self, now: Instant, limits: &Limits) -> bool {
+    pub(in crate::node::worker) fn has_new_failure(&self, now: Instant, limits: &Limits) -> bool {
         self.backoffs
             .values()
             .any(|backoff| now < backoff.until && backoff.delay == limits.avoid_min)
     }
 
     /// Iterates over the nodes whose backoff period still lasts.
-    pub(super) fn avoided(&self, now: Instant) -> impl Iterator<Item = InstanceId> {
+    pub(in crate::node::worker) fn avoided(
+        &self,
+        now: Instant,
+    ) -> impl Iterator<Item = InstanceId> {
         let current = self.backoffs.iter().filter(move |(_, backoff)| now < backoff.until);
         current.map(|(instance, _)| *instance)
     }

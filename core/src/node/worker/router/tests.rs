@@ -1,5 +1,6 @@
 use super::*;
 use crate::basics::id::WorkerId;
+use crate::basics::limits::Limits;
 use crate::basics::seed::Seed;
 use crate::node::worker::test_kit::{at, conns, peers};
 use crate::protocols::head::{Fields, RequestHead};
@@ -31,7 +32,7 @@ fn key(protocol: Protocol) -> RouteKey {
 /// Returns a router with routes for `endpoint` to `targets`, of which `FIRST` has the `fault`.
 fn router(endpoint: &RouteKey, targets: &[Target], fault: Option<Fault>) -> Router {
     let mut router = Router::new(at(0));
-    router.set_peers(Arc::new(peers([1, 2])));
+    router.nodes_mut().set_peers(Arc::new(peers([1, 2])));
     let mut routes = Routes::new();
     for target in targets {
         routes.update(&RouteChange::insert(endpoint.clone(), *target, 1));
@@ -39,10 +40,10 @@ fn router(endpoint: &RouteKey, targets: &[Target], fault: Option<Fault>) -> Rout
     let mut agents = Advertisement::default();
     match fault {
         Some(Fault::LinkFailed) => {
-            _ = router.mark_link_failed(at(0), InstanceId(1), &Limits::default());
+            _ = router.nodes_mut().start_backoff(InstanceId(1), at(0), &Limits::default());
         }
-        Some(Fault::LinkSilent) => _ = router.set_link_silent(InstanceId(1), true),
-        Some(Fault::NodeDraining) => router.mark_draining(InstanceId(1)),
+        Some(Fault::LinkSilent) => _ = router.nodes_mut().set_silent(InstanceId(1), true),
+        Some(Fault::NodeDraining) => router.nodes_mut().mark_draining(InstanceId(1)),
         Some(Fault::TunnelsSilent) => agents.responsive = Some(0),
         Some(Fault::AgentsUnavailable) => agents.available = Some(0),
         None => {}
@@ -149,7 +150,7 @@ fn forwarded_call_uses_only_local_tunnels() {
     let [conn] = conns();
     let tunnel = Target::Tunnel { worker: WorkerId(0), conn };
     let mut router = router(&endpoint, &[FIRST, tunnel], None);
-    router.suspect_tunnel(tunnel);
+    router.loads_mut().suspect(tunnel);
     for is_resumption in [false, true] {
         let attempt = || Attempt { is_forwarded: true, is_resumption, ..Attempt::default() };
         assert_eq!(choices(&mut router, &endpoint, attempt), [tunnel]);
@@ -167,9 +168,9 @@ fn sticky_client_leaves_its_tunnel_only_while_the_tunnel_is_suspected() {
         target(&decide(router, &mut pending, Attempt::default(), seed)).unwrap()
     };
     let bound = choose(&mut router, 0);
-    router.suspect_tunnel(bound);
+    router.loads_mut().suspect(bound);
     assert_ne!(choose(&mut router, 0), bound);
-    router.trust_tunnel(bound);
+    router.loads_mut().trust(bound);
     assert!((0..32).all(|seed| choose(&mut router, seed) == bound));
 }
 
@@ -218,7 +219,7 @@ fn search_asks_a_leaving_node_only_while_that_node_accepts_calls() {
         let mut router = router(&endpoint, &[FIRST, SECOND], fault);
         let mut peers = peers([1, 2]);
         peers.get_mut(&InstanceId(1)).unwrap().health = crate::routing::PeerHealth::Leaving;
-        router.set_peers(Arc::new(peers));
+        router.nodes_mut().set_peers(Arc::new(peers));
         let mut pending = call(&endpoint);
         SessionSearch { tunnel_index: 0 }.write_header(&mut pending.head.fields);
         let refused_at = [FailedAttempt { place: SECOND, failure: Failure::Lost }].into();
@@ -233,8 +234,8 @@ fn search_asks_a_leaving_node_only_while_that_node_accepts_calls() {
 fn failed_link_is_avoided_until_a_link_is_up_again() {
     let endpoint = key(Protocol::Http);
     let mut router = router(&endpoint, &[FIRST, SECOND], Some(Fault::LinkFailed));
-    assert!(!router.mark_link_failed(at(0), InstanceId(1), &Limits::default()));
-    assert_eq!(router.avoided_nodes(at(0)).collect::<Vec<_>>(), [InstanceId(1)]);
-    router.mark_link_up(at(0), InstanceId(1));
+    assert!(!router.nodes_mut().start_backoff(InstanceId(1), at(0), &Limits::default()));
+    assert_eq!(router.nodes().avoided(at(0)).collect::<Vec<_>>(), [InstanceId(1)]);
+    router.nodes_mut().mark_up(InstanceId(1), at(0));
     assert_eq!(choices(&mut router, &endpoint, Attempt::default), [FIRST, SECOND]);
 }
