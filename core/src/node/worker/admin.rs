@@ -3,7 +3,6 @@
 
 use super::Worker;
 use super::connections::Kind;
-use super::view::View;
 use crate::basics::id::{ConnId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -65,13 +64,7 @@ impl Worker {
     /// Returns a snapshot of the worker's metrics.
     #[doc(hidden)]
     pub fn counters(&self) -> Counters {
-        self.view().counters()
-    }
-
-    /// Returns what the status queries read from this worker.
-    pub(crate) fn view(&self) -> impl WorkerView {
-        let Self { io, conns, router, links, tunnels, shortcuts, authorizer, reporter, .. } = self;
-        View { io, conns, router, links, tunnels, shortcuts, authorizer, reporter }
+        WorkerView::counters(self)
     }
 }
 
@@ -130,7 +123,7 @@ impl Worker {
         let node_name = &self.io.config.node_id;
         let registry = &self.io.snapshot.registry;
         let cx = Context { now: self.io.now(), node_name, request, registry };
-        job.gather_worker(&self.view(), &cx);
+        job.gather_worker(self, &cx);
         self.io.send_to_control_plane(ToControlPlane::QueryResult(query, job));
     }
 }

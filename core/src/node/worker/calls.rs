@@ -1,16 +1,15 @@
 //! Takes each call through the limiter and the router, and delivers its stream events.
 
 use super::Worker;
-use super::connections::{Connections, Entry, Kind};
+use super::connections::{Entry, Kind};
 use super::limiter::{RateCheck, RateVerdict, Request, Wait};
-use super::links::Links;
 use super::reporter::Count;
 use super::router::{
     Attempt, Delivery, Destination, OwnEvent, RescueStep, Router, Surroundings, Verdict,
 };
 use crate::access::auth::TokenName;
 use crate::access::quotas::{RateKey, RateReceipt};
-use crate::basics::id::{ConnId, InstanceId, WorkerId};
+use crate::basics::id::ConnId;
 use crate::basics::outbox::release_read_buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -345,7 +344,7 @@ impl Worker {
         while let Some(reset) = self.router.expire_ping(now) {
             self.send_own_event(reset);
         }
-        let parts = SweptParts { worker: self.io.id, conns: &self.conns, links: &self.links };
+        let parts = Surroundings { id: self.io.id, conns: &self.conns, links: &self.links };
         for step in self.router.sweep(now, &parts, &mut self.rng) {
             match step {
                 RescueStep::Repeat(request) => {
@@ -399,26 +398,5 @@ impl Worker {
 
     fn send_own_event(&mut self, own: OwnEvent) {
         self.send_to_callee(own.target, own.call, own.event);
-    }
-}
-
-/// The parts that the router's sweep reads.
-struct SweptParts<'a> {
-    worker: WorkerId,
-    conns: &'a Connections,
-    links: &'a Links,
-}
-
-impl Surroundings for SweptParts<'_> {
-    fn call(&self, id: CallId) -> Option<&Call> {
-        self.conns.call(id)
-    }
-
-    fn inspect_calls(&self, inspect: &mut dyn FnMut(CallId, &Call)) {
-        self.conns.inspect_calls(self.worker, inspect);
-    }
-
-    fn link_rtt(&self, node: InstanceId) -> Option<Duration> {
-        self.links.min_rtt(self.conns, node)
     }
 }

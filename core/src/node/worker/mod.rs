@@ -34,9 +34,8 @@ mod shortcuts;
 mod tunnels;
 mod udp_flows;
 
-// What the parts share, and what status queries read from them.
+// What the parts share.
 mod io;
-mod view;
 
 // The methods of `Worker`, which connect the parts.
 mod admin;
@@ -46,6 +45,7 @@ mod dispatch;
 mod peers;
 mod snapshots;
 mod sockets;
+mod view;
 
 #[cfg(test)]
 mod test_kit;

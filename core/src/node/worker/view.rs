@@ -1,13 +1,6 @@
 //! Answers the status queries' questions from a worker's parts.
 
-use super::authorizer::Authorizer;
-use super::connections::Connections;
-use super::io::Io;
-use super::links::Links;
-use super::reporter::Reporter;
-use super::router::Router;
-use super::shortcuts::Shortcuts;
-use super::tunnels::Tunnels;
+use super::Worker;
 use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -20,25 +13,13 @@ use crate::node::model::counters::{Counters, LinkState};
 use crate::node::model::status::Paging;
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 
-/// Read-only access to the parts that status queries cover.
-pub(super) struct View<'a> {
-    pub(super) io: &'a Io,
-    pub(super) conns: &'a Connections,
-    pub(super) router: &'a Router,
-    pub(super) links: &'a Links,
-    pub(super) tunnels: &'a Tunnels,
-    pub(super) shortcuts: &'a Shortcuts,
-    pub(super) authorizer: &'a Authorizer,
-    pub(super) reporter: &'a Reporter,
-}
-
-impl WorkerView for View<'_> {
+impl WorkerView for Worker {
     fn id(&self) -> WorkerId {
         self.io.id
     }
 
     fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
-        self.links.states(self.conns, self.router.nodes().avoided(self.io.now()))
+        self.links.states(&self.conns, self.router.nodes().avoided(self.io.now()))
     }
 
     fn tunnel_page(&self, paging: &Paging, tenant: TenantFilter<'_>) -> TunnelPage {
@@ -109,7 +90,7 @@ impl WorkerView for View<'_> {
 
     fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
         if revocation.of != Revoked::Tunnels {
-            let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
+            let tunnels = self.authorizer.revoked_tunnels(&self.conns, revocation);
             return tunnels.filter(|agent| agent.is_serving()).count();
         }
         let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
@@ -117,13 +98,13 @@ impl WorkerView for View<'_> {
     }
 
     fn affected_issuers(&self, revocation: &Revocation) -> BTreeSet<TokenName> {
-        let tunnels = self.authorizer.revoked_tunnels(self.conns, revocation);
+        let tunnels = self.authorizer.revoked_tunnels(&self.conns, revocation);
         let credentials = tunnels.filter_map(AgentConnection::credentials);
         credentials.map(|(_, _, access)| access.grant().subject_namespace()).collect()
     }
 }
 
-impl View<'_> {
+impl Worker {
     fn serving_agents(&self) -> impl Iterator<Item = &AgentConnection> {
         self.tunnels.serving().filter_map(|(_, conn)| self.conns.agent(conn))
     }

@@ -11,12 +11,14 @@ use super::pings::Purpose;
 use super::second_attempts::{Leftover, Outcome, SecondAttempts};
 use super::usability::Signals;
 use super::{Attempt, OwnEvent, Router, Verdict, add_endpoint_header};
-use crate::basics::id::{ConnId, InstanceId};
+use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Rng;
 use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
+use crate::node::worker::connections::Connections;
+use crate::node::worker::links::Links;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::{FailedAttempt, Failure, Protocol, RouteKey, Target, Upstream};
@@ -36,15 +38,10 @@ struct Suspect {
 }
 
 /// What a sweep reads from the worker's other parts.
-pub(in crate::node::worker) trait Surroundings {
-    /// Returns a call that has arrived at this worker.
-    fn call(&self, id: CallId) -> Option<&Call>;
-
-    /// Passes each of those calls to `inspect`.
-    fn inspect_calls(&self, inspect: &mut dyn FnMut(CallId, &Call));
-
-    /// Returns the round-trip time that the link to a node has measured.
-    fn link_rtt(&self, node: InstanceId) -> Option<Duration>;
+pub(in crate::node::worker) struct Surroundings<'a> {
+    pub(in crate::node::worker) id: WorkerId,
+    pub(in crate::node::worker) conns: &'a Connections,
+    pub(in crate::node::worker) links: &'a Links,
 }
 
 /// What the worker must do after a sweep.
@@ -91,7 +88,7 @@ impl Router {
     pub(in crate::node::worker) fn sweep(
         &mut self,
         now: Instant,
-        worker: &impl Surroundings,
+        worker: &Surroundings<'_>,
         rng: &mut Rng,
     ) -> Vec<RescueStep> {
         let mut steps = Vec::new();
@@ -100,13 +97,13 @@ impl Router {
         }
         self.suspects.next_sweep = now + SWEEP_INTERVAL;
         for id in self.second_attempts.calls().collect::<Vec<_>>() {
-            if !worker.call(id).is_some_and(Call::is_in_flight) {
+            if !worker.conns.call(id).is_some_and(Call::is_in_flight) {
                 steps.extend(self.finish_race(now, id).map(RescueStep::Send));
             }
         }
         let previous = core::mem::take(&mut self.suspects.calls);
         for (id, endpoint, target) in self.calls_at_silent_targets(worker) {
-            let Some(call) = worker.call(id) else { continue };
+            let Some(call) = worker.conns.call(id) else { continue };
             let suspect = previous.get(&id).copied().unwrap_or_else(|| {
                 self.flow_moves.restart_search(id.conn);
                 Suspect { since: now, request_bytes: call.record.bytes_in }
@@ -214,7 +211,7 @@ impl Router {
     /// Returns the repeatable requests and the UDP flows whose target is silent.
     fn calls_at_silent_targets(
         &self,
-        worker: &impl Surroundings,
+        worker: &Surroundings<'_>,
     ) -> Vec<(CallId, RouteKey, Target)> {
         let mut calls = Vec::new();
         if !self.is_any_target_silent() || self.loads.total() == 0 {
@@ -227,7 +224,7 @@ impl Router {
                 calls.push((id, endpoint.clone(), target));
             }
         };
-        worker.inspect_calls(&mut |id, call| {
+        worker.conns.inspect_calls(worker.id, &mut |id, call| {
             if let Some((target, endpoint)) = call.repeatable_route() {
                 add_if_silent(id, endpoint, target);
             }
@@ -245,13 +242,13 @@ impl Router {
         id: CallId,
         first: Target,
         endpoint: RouteKey,
-        worker: &impl Surroundings,
+        worker: &Surroundings<'_>,
         rng: &mut Rng,
     ) -> Option<OwnEvent> {
-        let call = worker.call(id)?;
+        let call = worker.conns.call(id)?;
         let refused_at = [call.refusing_targets(), self.second_attempts.admit(id)?].concat();
         let head = call.head_to_repeat(now)?;
-        let link_rtt = |node| worker.link_rtt(node);
+        let link_rtt = |node| worker.links.min_rtt(worker.conns, node);
         let is_forwarded = call.is_forwarded();
         let attempt = Attempt { is_forwarded, refused_at, ..Attempt::default() };
         let second = SecondAttempts::second_id(id);
