@@ -257,23 +257,14 @@ impl Worker {
     }
 
     /// Performs the actions for metrics and logs that a dropped connection has left.
-    pub(super) fn report_last_action(&mut self, role: Role, action: Action) {
+    pub(super) fn report_last_action(&mut self, conn: ConnId, role: Role, action: Action) {
         match action {
             Action::RequestStarted => self.reporter.count_request_start(self.io.now(), Some(role)),
-            Action::RequestEnded(outcome, sample) => {
-                self.reporter.count_request_end(
-                    &mut self.io,
-                    self.router.peers(),
-                    &outcome,
-                    sample,
-                );
-            }
-            Action::RelayedCallEnded { is_complete, stalls } => {
-                self.reporter.count(Count::RelayedCallEnded { is_complete, stalls });
-            }
-            Action::LimitReached(limit, endpoint) => self.report_limit(limit, endpoint.as_ref()),
-            Action::UntrustedProxy(found) => self.report_untrusted_proxy(*found),
-            Action::Log(last_event) => self.log(*last_event),
+            Action::RequestEnded(..)
+            | Action::RelayedCallEnded { .. }
+            | Action::LimitReached(..)
+            | Action::UntrustedProxy(_)
+            | Action::Log(_) => self.perform_action(conn, action),
             // Ignore the remaining actions. In particular, the callees of the aborted calls
             // need no reset, because their connections are closing too.
             Action::RouteCall(..)

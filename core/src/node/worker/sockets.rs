@@ -195,7 +195,7 @@ impl Worker {
         }
         self.reporter.count(Count::Closed(role));
         for action in entry.connection_mut().abort_calls(self.io.now()) {
-            self.report_last_action(role, action);
+            self.report_last_action(conn, role, action);
         }
     }
 
