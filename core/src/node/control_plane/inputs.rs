@@ -3,7 +3,6 @@
 use super::lifecycle::Lifecycle;
 use super::limits::Limiter;
 use super::membership::Event;
-use super::routing::Signal;
 use super::{ControlPlane, departures, history, restart, revocations};
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -16,7 +15,7 @@ use crate::cluster::records::{self, Push, WriteLockRequest};
 use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::queries;
 use crate::node::api::domains::DomainRecords;
-use crate::node::message::{CertificateUpdate, ToControlPlane};
+use crate::node::message::{CertificateUpdate, ToControlPlane, ToWorker};
 use crate::node::model::directory_entry::DirectoryEntry;
 use crate::proxy::traffic::Batch;
 use crate::routing::RouteKey;
@@ -43,15 +42,17 @@ impl ControlPlane {
                 if is_silent {
                     self.membership.on_link_failure(now, node);
                 }
-                self.signal(Signal::LinkSilence { node, is_silent });
+                self.update_routing(|routing, cx| routing.on_link_silence(cx, node, is_silent));
             }
             ToControlPlane::LinkLost(node) => {
                 self.membership.on_link_failure(now, node);
                 self.membership.send_to_gossip(now, gossip::Input::LinkLost(node));
-                self.signal(Signal::LinkLost(node));
+                self.io.broadcast(&ToWorker::LinkLost(node));
             }
-            ToControlPlane::Ejection(ejection) => self.signal(Signal::Ejection(ejection)),
-            ToControlPlane::TargetBusy(target) => self.signal(Signal::Busy(target)),
+            ToControlPlane::Ejection(ejection) => {
+                self.update_routing(|routing, cx| routing.on_ejection(cx, ejection));
+            }
+            ToControlPlane::TargetBusy(target) => self.io.broadcast(&ToWorker::TargetBusy(target)),
             ToControlPlane::SuspectTunnel(target) => {
                 self.update_routing(|routing, _| routing.suspect_tunnel(target));
             }
@@ -323,9 +324,5 @@ impl ControlPlane {
 
     fn retire_previous_run(&mut self) {
         departures::retire_previous_run(&mut self.records, self.membership.gossip().me());
-    }
-
-    fn signal(&mut self, signal: Signal) {
-        self.update_routing(|routing, cx| routing.on_signal(cx, signal));
     }
 }

@@ -1,31 +1,17 @@
-//! Reports unavailable or silent agents, lost links and failing services to operators and workers.
+//! Reports unavailable or silent agents and failing services to operators.
 //! The workers' routers decide which targets the calls avoid.
 
 use super::table::Table;
 use super::{Action, Actions, Context};
-use crate::basics::id::{InstanceId, WorkerId};
+use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::log_event::LogEvent;
 use crate::node::api::node_view::{AvoidedUpstreams, TunnelHealth, UpstreamHealth};
-use crate::node::message::ToWorker;
 use crate::node::model::status::HealthMetrics;
 use crate::routing::{
     AgentState, EjectionChange, Peers, RouteKey, Routes, Target, TunnelState, Upstream,
 };
-
-/// A worker's observation about a target, for the other workers or for operators.
-#[derive(Debug)]
-pub(in crate::node::control_plane) enum Signal {
-    /// A worker's links to a node have gone silent, or respond again.
-    LinkSilence { node: InstanceId, is_silent: bool },
-    /// A worker has failed to connect to a node, or has lost its link.
-    LinkLost(InstanceId),
-    /// Large bodies congest a target.
-    Busy(Target),
-    /// A worker's ejection has started, continues or has ended.
-    Ejection(EjectionChange),
-}
 
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
 #[derive(Default, Debug)]
@@ -43,28 +29,6 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn handle(
-        &mut self,
-        cx: &Context<'_>,
-        signal: Signal,
-        table: &Table,
-        out: &mut Actions,
-    ) {
-        match signal {
-            Signal::LinkSilence { node, is_silent } => {
-                if is_silent {
-                    out.push_back(Action::Broadcast(ToWorker::LinkLost(node)));
-                }
-                let upstream = target_name(Target::Node(node), cx.peers);
-                let event = LogEvent::SilenceChanged { endpoint: None, upstream, is_silent };
-                out.push_back(Action::Log(event));
-            }
-            Signal::LinkLost(node) => out.push_back(Action::Broadcast(ToWorker::LinkLost(node))),
-            Signal::Busy(target) => out.push_back(Action::Broadcast(ToWorker::TargetBusy(target))),
-            Signal::Ejection(change) => self.record_ejection(cx, change, table, out),
-        }
-    }
-
     /// Logs the changes of a local tunnel's health and silence.
     pub(super) fn on_tunnel_state(
         &mut self,
@@ -102,7 +66,8 @@ impl Health {
         self.ejected_until.remove(&(endpoint.clone(), target));
     }
 
-    fn record_ejection(
+    /// Records that a worker's ejection has started, continues or has ended.
+    pub(super) fn record_ejection(
         &mut self,
         cx: &Context<'_>,
         change: EjectionChange,
@@ -209,7 +174,7 @@ impl UpstreamHealth for Health {
 }
 
 /// Names a target as the status API does.
-fn target_name(target: Target, peers: &Peers) -> String {
+pub(super) fn target_name(target: Target, peers: &Peers) -> String {
     match target {
         Target::Tunnel { worker, conn } => format!("tunnel {}-{}", worker.0, conn.number()),
         Target::Node(instance) => match peers.get(&instance) {

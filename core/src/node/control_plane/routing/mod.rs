@@ -17,7 +17,6 @@ mod precedence;
 mod suspicions;
 mod table;
 
-pub(super) use health::Signal;
 pub(super) use table::TunnelCounts;
 
 use super::restart::ExpectedEndpoints;
@@ -36,7 +35,8 @@ use crate::node::model::directory_entry::DirectoryEntry;
 use crate::node::model::snapshot::Snapshot;
 use crate::protocols::protection::AccessReport;
 use crate::routing::{
-    Advertisement, PeerHealth, Peers, Protocol, RouteChange, RouteKey, Routes, Target, TunnelState,
+    Advertisement, EjectionChange, PeerHealth, Peers, Protocol, RouteChange, RouteKey, Routes,
+    Target, TunnelState,
 };
 use balance::Rebalancer;
 use health::Health;
@@ -166,8 +166,18 @@ impl Routing {
         self.clear_suspicion(target);
     }
 
-    pub(super) fn on_signal(&mut self, cx: &Context<'_>, signal: Signal) {
-        self.health.handle(cx, signal, &self.table, &mut self.actions);
+    /// Handles a worker's report that its links to a node have gone silent, or respond again.
+    pub(super) fn on_link_silence(&mut self, cx: &Context<'_>, node: InstanceId, is_silent: bool) {
+        if is_silent {
+            self.actions.push_back(Action::Broadcast(ToWorker::LinkLost(node)));
+        }
+        let upstream = health::target_name(Target::Node(node), cx.peers);
+        let event = LogEvent::SilenceChanged { endpoint: None, upstream, is_silent };
+        self.actions.push_back(Action::Log(event));
+    }
+
+    pub(super) fn on_ejection(&mut self, cx: &Context<'_>, change: EjectionChange) {
+        self.health.record_ejection(cx, change, &self.table, &mut self.actions);
     }
 
     /// Makes the workers ping a tunnel and avoid it until it responds.
@@ -556,7 +566,7 @@ mod tests {
     use crate::interface::log_event::EjectionCause;
     use crate::node::model::directory_entry::DirectoryDecoder;
     use crate::protocols::protection::Protection;
-    use crate::routing::{AgentState, EjectionChange};
+    use crate::routing::AgentState;
 
     /// The routing of a node with one worker and one endpoint.
     struct Node {
@@ -618,8 +628,8 @@ mod tests {
             self.run(|routing, cx| routing.on_local_upstream(cx, &change))
         }
 
-        fn signal(&mut self, signal: Signal) -> Vec<Action> {
-            self.run(|routing, cx| routing.on_signal(cx, signal))
+        fn eject(&mut self, change: EjectionChange) -> Vec<Action> {
+            self.run(|routing, cx| routing.on_ejection(cx, change))
         }
 
         fn upstreams(&self) -> Vec<Target> {
@@ -721,9 +731,9 @@ mod tests {
         let mut node = Node::new();
         let target = node.connect(Protection::Unspecified);
         let change = EjectionChange { endpoint: key(), target, cause: Some(EjectionCause::Errors) };
-        let first = node.signal(Signal::Ejection(change.clone()));
+        let first = node.eject(change.clone());
         assert!(matches!(first[..], [Action::Log(LogEvent::UpstreamEjected { .. })]));
-        assert!(node.signal(Signal::Ejection(change)).is_empty());
+        assert!(node.eject(change).is_empty());
     }
 
     #[test]
