@@ -8,9 +8,6 @@ use crate::routing::RouteKey;
 /// A quota message from a worker to the control plane.
 #[derive(Clone, Debug)]
 pub enum QuotaRequest {
-    /// Count this usage of rate limits without sending a receipt. Each amount is the time that the
-    /// token bucket needs to refill it.
-    CountRates(Vec<(RateKey, Duration)>),
     /// Reserve quota units for a connection. A tunnel has a `route`, and also counts against the
     /// limits of its tenant. The control plane replies with [`QuotaDecision::Reservation`].
     Reserve {

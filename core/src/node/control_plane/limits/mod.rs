@@ -8,8 +8,7 @@ mod plain_names;
 mod tenant_quotas;
 
 use crate::access::quotas::{
-    Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest, RateKey,
-    RateReceipt, Rates,
+    Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest, RateKey, Rates,
 };
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -93,10 +92,9 @@ impl Limiter {
         }
     }
 
-    /// Handles a worker's report of rate limit usage, or its request to reserve or release quota.
+    /// Handles a worker's request to reserve or release quota.
     pub(super) fn on_quota_request(&mut self, cx: &Context<'_>, request: QuotaRequest) {
         match request {
-            QuotaRequest::CountRates(usage) => drop(self.count_rate_usage(cx.now, usage)),
             QuotaRequest::Reserve { worker, conn, route: None, claims, .. } => {
                 let result = self.reservations.claim((worker, conn), claims, &self.config.quotas);
                 self.send_decision((worker, conn), result);
@@ -118,14 +116,20 @@ impl Limiter {
         }
     }
 
-    /// Adds a worker's usage of rate limits, and acknowledges it.
+    /// Adds a worker's usage of rate limits, notifies all workers of the exceeded limits, and
+    /// acknowledges the usage.
     pub(super) fn on_rate_usage(
         &mut self,
         now: Instant,
         worker: WorkerId,
         usage: Vec<(RateKey, Duration)>,
     ) {
-        let receipts = self.count_rate_usage(now, usage);
+        let add = |(key, spent)| self.rates.add_reported_usage(now, key, spent);
+        let receipts = usage.into_iter().map(add).collect();
+        if let Some(exceeded) = self.rates.take_updates() {
+            let decision = QuotaDecision::RatesExceeded(exceeded.into());
+            self.actions.push_back(Action::Broadcast(ToWorker::Quota(decision)));
+        }
         self.actions.push_back(Action::Send(worker, ToWorker::RateReceipts(receipts)));
     }
 
@@ -216,21 +220,6 @@ impl Limiter {
     /// Returns the earliest deadline of a deferred decision.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.pending.front().map(|pending| pending.deadline)
-    }
-
-    /// Adds a worker's usage of rate limits, and notifies all workers of the exceeded limits.
-    fn count_rate_usage(
-        &mut self,
-        now: Instant,
-        usage: Vec<(RateKey, Duration)>,
-    ) -> Vec<RateReceipt> {
-        let add = |(key, spent)| self.rates.add_reported_usage(now, key, spent);
-        let receipts = usage.into_iter().map(add).collect();
-        if let Some(exceeded) = self.rates.take_updates() {
-            let decision = QuotaDecision::RatesExceeded(exceeded.into());
-            self.actions.push_back(Action::Broadcast(ToWorker::Quota(decision)));
-        }
-        receipts
     }
 
     fn admit_tunnel(&mut self, cx: &Context<'_>, tunnel: TunnelClaim) {
