@@ -22,7 +22,7 @@ mod watched_file;
 
 pub use watched_file::observe_reloads;
 
-pub use token_file::LoginWatch;
+pub use token_file::watch_forwarder_token;
 
 use crate::config::Refusal;
 use std::io;

@@ -1,6 +1,5 @@
 //! Forwards the connections to local ports.
 
-use pico_core::agent::BearerToken;
 use pico_core::internal::forward::Message;
 use pico_core::routing::EndpointId;
 use pico_io::config::Forward;
@@ -8,16 +7,13 @@ use pico_io::driver::mail::Mailboxes;
 use pico_io::driver::process::{self, Task};
 use pico_io::embed::connection::forwarder;
 use pico_io::log;
-use pico_io::parse::secret;
-use pico_io::run::LoginWatch;
-use pico_io::run::watch::Watcher;
+use pico_io::run::watch_forwarder_token;
 use pico_io::sys::listen;
 use pico_io::sys::platform::Platform;
 use std::future::poll_fn;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
-use std::time::Duration;
 
 /// The bound ports of `pico forward`. Each has its own state machine, and all share one thread.
 pub(in crate::commands) struct BoundPorts {
@@ -50,7 +46,7 @@ impl BoundPorts {
     /// Forwards connections until a shutdown has completed. If `signals` is set, the first shutdown
     /// signal starts one, and the second exits the process.
     pub(in crate::commands) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
-        let _watcher = watch_token(&self.config, &self.mailboxes)?;
+        let _watcher = watch_forwarder_token(&self.config, self.mailboxes.clone())?;
         let drain = self.drain_trigger();
         let Self { config, sockets, mailboxes } = self;
         let server = &config.server_name();
@@ -75,36 +71,6 @@ impl BoundPorts {
             process::run_until_shutdown::<P>(tasks, signals.map(|signals| (signals, drain))).await
         })?
     }
-}
-
-/// Sends each new token in the token file or profile to the state machines.
-pub(super) fn watch_token(
-    config: &Forward,
-    mailboxes: &Mailboxes<Message>,
-) -> io::Result<Option<Watcher>> {
-    let file = config.token_file.clone();
-    let mut login = LoginWatch::for_forwarder(config);
-    if file.is_none() && login.is_none() {
-        return Ok(None);
-    }
-    let mailboxes = mailboxes.clone();
-    let channel = config.channel();
-    let mut current = config.token.clone();
-    let poll = move || {
-        // Ignore read errors: the file may be in the middle of an update.
-        let found = file
-            .as_ref()
-            .and_then(|file| secret::read_client_token("token-file", file, channel).ok());
-        let found = found.or_else(|| login.as_mut()?.poll());
-        if let Some(token) = found
-            && current.as_ref() != Some(&token)
-        {
-            mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
-            current = Some(token);
-        }
-        TOKEN_POLL_INTERVAL
-    };
-    Watcher::spawn(TOKEN_POLL_INTERVAL, poll).map(Some)
 }
 
 /// Binds the addresses of one listener to the same port, and returns at least one socket.
@@ -141,5 +107,3 @@ fn bind_once(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
 
 /// The number of further ports to try for port 0. Even one conflict is rare.
 const BIND_RETRIES: usize = 8;
-/// The polling interval of the token file or profile.
-const TOKEN_POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use pico_io::driver::in_process::{self, Stream};
 use pico_io::driver::mail::Mailboxes;
 use pico_io::embed::connection::{self, NO_ADDRESS};
 use pico_io::log;
-use pico_io::run::Failure;
+use pico_io::run::{Failure, watch_forwarder_token};
 use pico_io::sys::platform::{Platform, READ_MAX};
 use pico_io::sys::thread::spawn;
 use std::io::{self, IsTerminal as _, Read, Write};
@@ -36,7 +36,7 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
         copy_to_stdout(&output).inspect(|()| shared.has_output_ended.store(true, Relaxed))
     })?;
     let mailboxes = Mailboxes::new(1);
-    let _watcher = super::ports::watch_token(config, &mailboxes)?;
+    let _watcher = watch_forwarder_token(config, mailboxes.clone())?;
     #[cfg(unix)]
     let _client_watcher = stop_on_client_exit(Arc::clone(&progress), mailboxes.clone())?;
     let on_report = |report: &forward::Report| {
