@@ -7,7 +7,6 @@ use super::sockets::scheduler::Scheduler;
 use crate::sys::platform::Platform;
 use crate::transport::stream::{Channel, Origin, PendingHandshakes};
 use pico_core::Instant;
-use pico_core::host::Port;
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::log_event::{HandshakeError, LogEvent};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ pub(super) struct ConnectionTable<P: Platform> {
     /// IDs of closed connections. They become reusable only in the next event loop turn, because
     /// the state machine may still refer to them until then.
     freed_ids: Vec<ConnId>,
-    handshakes: PendingHandshakes,
+    pub(super) handshakes: PendingHandshakes,
     delayed_resets: DelayedResets<P::Stream>,
     ready: Arc<ReadyQueue>,
 }
@@ -93,15 +92,6 @@ impl<P: Platform> ConnectionTable<P> {
         Some(Removed { origin, was_in_handshake })
     }
 
-    pub(super) fn end_handshake(&mut self, conn: ConnId) {
-        self.handshakes.forget(conn);
-    }
-
-    /// Returns a connection that must be removed because its handshake has taken too long.
-    pub(super) fn expired_handshake(&mut self, now: Instant) -> Option<ConnId> {
-        self.handshakes.pop_expired(now)
-    }
-
     /// Logs, at a limited rate, if a connection has failed its handshake or authentication.
     pub(super) fn log_handshake_failure(
         &mut self,
@@ -129,10 +119,6 @@ impl<P: Platform> ConnectionTable<P> {
 
     pub(super) fn len(&self) -> usize {
         self.open.len()
-    }
-
-    pub(super) fn handshake_count(&self, port: Port) -> usize {
-        self.handshakes.count(port)
     }
 
     /// Returns when the next handshake times out or the next delayed reset is due.

@@ -127,7 +127,7 @@ impl<P: Platform, L> Sockets<P, L> {
             }
         }
         self.connections.begin_turn(now);
-        while let Some(conn) = self.connections.expired_handshake(now) {
+        while let Some(conn) = self.connections.handshakes.pop_expired(now) {
             self.notify_handshake_failure(host, conn);
             let why = Some(HandshakeError::Late);
             self.connections.log_handshake_failure(now, conn, why, &*self.log_sink);
@@ -298,8 +298,8 @@ impl<P: Platform, L> Sockets<P, L> {
     /// Handles the end of a handshake, successful or not.
     fn end_handshake(&mut self, conn: ConnId, origin: Origin) {
         if let Origin::Accepted(port, _) = origin {
-            self.connections.end_handshake(conn);
-            let left = self.connections.handshake_count(port);
+            self.connections.handshakes.forget(conn);
+            let left = self.connections.handshakes.count(port);
             self.listeners.handshake_ended(port, left, &mut self.scheduler);
         }
     }

@@ -97,7 +97,7 @@ impl<P: Platform> Listeners<P> {
         let port = self.port(index).ok_or(Stop::Pending)?;
         loop {
             let connections = table.len();
-            let handshakes = table.handshake_count(port);
+            let handshakes = table.handshakes.count(port);
             let is_at_handshake_limit = transports.is_full(handshakes, connections);
             if is_at_handshake_limit {
                 reached_limits.add(ResourceLimit::Handshakes, None);

@@ -67,7 +67,7 @@ fn port_is_reported_closed_after_its_last_handshake_completes() {
         TransportFactory::plain().with_tls(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
     let mut node = Node::new(1, &transports);
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
-    node.until(|node| node.workers[0].sockets.connections.handshake_count(Port::Proxy) == 1);
+    node.until(|node| node.workers[0].sockets.connections.handshakes.count(Port::Proxy) == 1);
     let Worker { sockets, host } = &mut node.workers[0];
     sockets.act(host, Action::Unlisten(Port::Proxy));
     node.until(|node| node.workers[0].sockets.listeners.port(PROXY).is_none());
@@ -123,13 +123,13 @@ fn preface_data_is_reported_before_the_connection_is_accepted() {
         &TransportFactory::plain().with_preface(Port::Proxy, Arc::new(PortByte), LIMIT),
     );
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
-    node.until(|node| node.workers[0].sockets.connections.handshake_count(Port::Proxy) == 1);
+    node.until(|node| node.workers[0].sockets.connections.handshakes.count(Port::Proxy) == 1);
     assert_eq!(node.workers[0].host.port_events, []);
     stream.write_all(b"\x07request").unwrap();
     node.until(|node| !node.workers[0].host.received.is_empty());
     let Worker { sockets, host } = &node.workers[0];
     assert_eq!(host.port_events, [PortEvent::Notice, PortEvent::Accepted]);
-    assert_eq!(sockets.connections.handshake_count(Port::Proxy), 0);
+    assert_eq!(sockets.connections.handshakes.count(Port::Proxy), 0);
 }
 
 #[test]
