@@ -70,23 +70,8 @@ pub fn forwarder<P: Platform>(
     )
 }
 
-/// Forwards `stream` until it has closed. Calls `on_open` once the service has accepted the
-/// connection.
+/// Forwards `stream` until it has closed, and passes on all reports before the last.
 pub async fn run<P: Platform>(
-    driver: Driver<P, Forwarder>,
-    stream: DriverEnd,
-    mut on_open: impl FnMut(),
-) -> Result<(), Failure> {
-    let on_report = |report: &Report| {
-        if let Report::Opened(_) = report {
-            on_open();
-        }
-    };
-    run_reporting(driver, stream, on_report).await
-}
-
-/// Like [`run`], but passes on all reports before the last.
-pub async fn run_reporting<P: Platform>(
     mut driver: Driver<P, Forwarder>,
     stream: DriverEnd,
     mut on_report: impl FnMut(&Report),

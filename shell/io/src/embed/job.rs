@@ -145,7 +145,7 @@ impl Job {
                             inbox.send(Input::TokenRejected);
                         }
                     };
-                    let ended = connection::run_reporting(driver, end, on_report).await;
+                    let ended = connection::run(driver, end, on_report).await;
                     let error =
                         ended.err().map(|why| Error::from_connect_failure(&why, &server, &name));
                     inbox.send(Input::Ended(id, error.unwrap_or_else(Error::closed)));

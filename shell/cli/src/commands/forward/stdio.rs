@@ -48,7 +48,7 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
     let signal = stop_on_signal(mailboxes.clone())?;
     let result = P::block_on(async {
         let driver = connection::forwarder::<P>(config, endpoint, (&mailboxes, 0), Vec::new())?;
-        io::Result::Ok(connection::run_reporting(driver, end, on_report).await)
+        io::Result::Ok(connection::run(driver, end, on_report).await)
     })??;
     #[cfg(unix)]
     if let Ok(signal) = signal.try_recv() {
