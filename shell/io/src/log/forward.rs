@@ -38,23 +38,14 @@ pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, repo
             info!(target: REQUEST, %endpoint, %peer, why, "connection suspended");
         }
         Report::Resumed(peer, pause) => {
-            let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+            let pause_ms = super::outage::millis(*pause);
             info!(target: REQUEST, %endpoint, %peer, pause_ms, "connection resumed");
         }
-        Report::Closed(Outcome {
-            peer,
-            bytes_sent: sent,
-            bytes_received: received,
-            failure: None,
-        }) => {
-            info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
-        }
-        Report::Closed(Outcome {
-            peer,
-            bytes_sent: sent,
-            bytes_received: received,
-            failure: Some(failure),
-        }) => {
+        Report::Closed(Outcome { peer, bytes_sent: sent, bytes_received: received, failure }) => {
+            let Some(failure) = failure else {
+                info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
+                return;
+            };
             let why = describe_failure(failure, server) + &name_hint(failure, full_name);
             if matches!(failure, Failure::Canceled | Failure::Reset(Reason::ServiceReset)) {
                 info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
