@@ -11,8 +11,8 @@ use super::manage::requests::{
 };
 use super::manage::{adopt_flag, with_adopt};
 use super::token::{issue_token, parse_lifetime, parse_pattern};
-use super::{flag, option};
-use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use super::{file_option, flag, option};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::management::{
@@ -50,13 +50,7 @@ pub(super) fn command() -> Command {
             option(ADMIN_URL_ARG, "URL", "URL at which the user reaches the admin port")
                 .value_parser(check_url)
                 .requires(ADMIN),
-            option(
-                ROOT_CAS_ARG,
-                "FILE",
-                "Private CA to include [default: ca.pem next to pico.yaml]",
-            )
-            .value_hint(ValueHint::FilePath)
-            .value_parser(super::path_parser()),
+            file_option(ROOT_CAS_ARG, "Private CA to include [default: ca.pem next to pico.yaml]"),
             local_node::config_flag(),
         ])
 }

@@ -1,7 +1,7 @@
 //! The configuration of the node on this machine, for commands that the operator runs next to it.
 
-use super::option;
-use clap::{Arg, ArgMatches, ValueHint};
+use super::file_option;
+use clap::{Arg, ArgMatches};
 use pico_core::gossip::Key;
 pub(super) use pico_io::config::private_ca::CA_FILE_NAME;
 pub(super) use pico_io::config::{FILE_NAME, SYSTEM_DIRECTORY};
@@ -27,9 +27,7 @@ pub(super) struct LocalNode {
 /// Defines the flag that names the node's configuration file.
 pub(super) fn config_flag() -> Arg {
     let help = "The node's configuration file [default: pico.yaml, here or in /etc/pico]";
-    option(CONFIG_ARG, "FILE", help)
-        .value_hint(ValueHint::FilePath)
-        .value_parser(super::path_parser())
+    file_option(CONFIG_ARG, help)
 }
 
 impl LocalNode {

@@ -4,8 +4,8 @@ use super::confirmation::{self, confirmation_flag};
 use super::endpoint_name::allowed_patterns;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::table::Table;
-use super::{option, service};
-use clap::{Arg, ArgMatches, Command, ValueHint};
+use super::{file_option, option, service};
+use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::management::is_credential;
 use pico_io::auth::{self, token};
 use pico_io::config::{PROFILE_NAME_MAX, Profile, ProfileSelection, Profiles, Refusal};
@@ -21,10 +21,6 @@ use std::path::PathBuf;
 
 /// Defines `pico login`, `pico logout` and `pico profile`.
 pub(super) fn commands() -> [Command; 3] {
-    let file = |name: &'static str, help: &'static str| {
-        let file = Arg::new(name).long(name).value_name("FILE").value_hint(ValueHint::FilePath);
-        file.value_parser(super::path_parser()).help(help)
-    };
     let name = |help: &'static str| Arg::new(NAME_ARG).value_name("NAME").help(help);
     let login = Command::new("login").about("Save a server's URL and token as a profile").args([
         Arg::new(INVITE_ARG)
@@ -35,10 +31,10 @@ pub(super) fn commands() -> [Command; 3] {
         option(URL_ARG, "URL", "Log in without an invite: the URL at which agents connect")
             .value_parser(check_url)
             .conflicts_with(INVITE_ARG),
-        file(TOKEN_FILE_ARG, "File with the token for --url")
+        file_option(TOKEN_FILE_ARG, "File with the token for --url")
             .requires(URL_ARG)
             .conflicts_with(INVITE_ARG),
-        file(ROOT_CAS_ARG, "CA certificates to trust for this server"),
+        file_option(ROOT_CAS_ARG, "CA certificates to trust for this server"),
         confirmation_flag(),
     ]);
     let logout = Command::new("logout")

@@ -45,7 +45,7 @@ mod watch;
 use clap::builder::styling::Styles;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use expose::CommandForm;
 use pico_core::gossip::Key;
 use pico_io::config::{self as settings, Refusal};
@@ -268,6 +268,11 @@ pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
 /// Creates a flag that takes a value.
 fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value).help(help)
+}
+
+/// Creates a flag whose value is the path of an existing file.
+fn file_option(name: &'static str, help: &'static str) -> Arg {
+    option(name, "FILE", help).value_hint(ValueHint::FilePath).value_parser(path_parser())
 }
 
 /// Converts a clap error into a one-line usage error.

@@ -9,7 +9,7 @@ mod web_server;
 
 use super::invite_format::{read_certificates, to_pem};
 use super::local_node::{CA_FILE_NAME, FILE_NAME};
-use super::{flag, option, public_address};
+use super::{file_option, flag, option, public_address};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use files::NewFile;
 use pico_core::gossip::Key;
@@ -91,14 +91,8 @@ pub(super) fn command() -> Command {
         )
         .mut_arg(DNS_COMMAND_KEY, |command| command.conflicts_with(DNS_ADDRESS_KEY))
         .arg(
-            option(
-                ISSUER_CA_ARG,
-                "FILE",
-                "Root certificate of a private CA, to include in invites",
-            )
-            .value_hint(ValueHint::FilePath)
-            .value_parser(super::path_parser())
-            .hide_short_help(true),
+            file_option(ISSUER_CA_ARG, "Root certificate of a private CA, to include in invites")
+                .hide_short_help(true),
         )
 }
 

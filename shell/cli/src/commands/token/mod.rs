@@ -3,7 +3,7 @@
 mod show;
 
 use super::local_node::LocalNode;
-use super::option;
+use super::{file_option, option};
 use clap::builder::{
     NonEmptyStringValueParser, PathBufValueParser, PossibleValuesParser, TypedValueParser as _,
 };
@@ -27,10 +27,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let file = |name: &'static str, help: &'static str| {
-        let file = Arg::new(name).value_name("FILE").value_hint(ValueHint::FilePath);
-        file.value_parser(super::path_parser()).help(help)
-    };
     let port = "Port that accepts the token: upstream for agents, proxy for clients, admin for \
                 operators";
     let create = Command::new("create").about("Create a token and print it").args([
@@ -39,8 +35,10 @@ pub(super) fn command() -> Command {
             .num_args(0..)
             .value_parser(parse_pattern)
             .help("Endpoint that the token grants access to; * matches any characters"),
-        file(KEYS_FILE_ARG, "File whose first key signs the token [default: from pico.yaml]")
-            .long(KEYS_FILE_ARG),
+        file_option(
+            KEYS_FILE_ARG,
+            "File whose first key signs the token [default: from pico.yaml]",
+        ),
         option(PORT_ARG, "PORT", port)
             .value_parser(
                 PossibleValuesParser::new(PORT_NAMES).map(|name| name.to_ascii_lowercase()),
@@ -63,13 +61,18 @@ pub(super) fn command() -> Command {
         }
     });
     let show = Command::new("show").about("Print a token's claims and expiration time").args([
-        file(FILE_ARG, "File that contains the token or an invite, or - for standard input")
+        Arg::new(FILE_ARG)
+            .value_name("FILE")
+            .value_hint(ValueHint::FilePath)
+            .help("File that contains the token or an invite, or - for standard input")
             .value_parser(file_or_invite)
             .required(true),
-        file(KEYS_FILE_ARG, "Also verify the token with the keys in this file").long(KEYS_FILE_ARG),
-        file(RULES_FILE_ARG, "Also check the token against each rule in this auth.rules-file")
-            .long(RULES_FILE_ARG)
-            .conflicts_with(KEYS_FILE_ARG),
+        file_option(KEYS_FILE_ARG, "Also verify the token with the keys in this file"),
+        file_option(
+            RULES_FILE_ARG,
+            "Also check the token against each rule in this auth.rules-file",
+        )
+        .conflicts_with(KEYS_FILE_ARG),
     ]);
     Command::new("token")
         .about("Create and inspect tokens for agents, clients and operators")
