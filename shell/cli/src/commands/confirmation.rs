@@ -28,14 +28,26 @@ pub(super) fn require(warning: &str, matches: &ArgMatches) -> io::Result<()> {
 
 /// Asks whether to continue despite the reasons that were just printed. Fails without a terminal.
 pub(super) fn ask() -> io::Result<()> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !is_interactive() {
         let why = "nothing was changed; to continue anyway, add --yes (confirmation_required)";
         return Err(io::Error::new(DECLINED, why));
     }
-    match &*log::prompt("Continue? [y/N] ")?.to_lowercase() {
-        "y" | "yes" => Ok(()),
-        _ => Err(io::Error::new(DECLINED, "nothing was changed")),
+    if agrees_to("Continue?")? {
+        Ok(())
+    } else {
+        Err(io::Error::new(DECLINED, "nothing was changed"))
     }
+}
+
+/// Returns whether a user can see and answer a question.
+pub(super) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks a question whose default answer is no.
+pub(super) fn agrees_to(question: &str) -> io::Result<bool> {
+    let answer = log::prompt(&format!("{question} [y/N] "))?;
+    Ok(matches!(&*answer.to_lowercase(), "y" | "yes"))
 }
 
 const CONFIRMATION_ARG: &str = "yes";

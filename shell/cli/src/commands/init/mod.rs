@@ -7,6 +7,7 @@ mod nginx;
 mod plan;
 mod web_server;
 
+use super::confirmation::{agrees_to, is_interactive};
 use super::invite_format::{read_certificates, to_pem};
 use super::local_node::{CA_FILE_NAME, FILE_NAME};
 use super::{file_option, flag, option, public_address};
@@ -22,7 +23,6 @@ use pico_io::run::Failure;
 use pico_io::sys::interfaces;
 use plan::{CLUSTER_KEYS, Plan, TOKEN_KEYS};
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{self, PathBuf};
 use web_server::{HTTP_PORT, HTTPS_PORT, ListeningSockets, WebServer};
@@ -347,12 +347,7 @@ fn prompt_email_and_terms(plan: &mut Plan) -> Result<(), Failure> {
             Err(why) => log::write_stderr(&why),
         }
     }
-    let answer = log::prompt(&format!("Do you agree to {terms}? [y/N] "))?.to_lowercase();
-    if ["y", "yes"].contains(&answer.as_str()) { Ok(()) } else { Err(refusal()) }
-}
-
-fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
+    if agrees_to(&format!("Do you agree to {terms}?"))? { Ok(()) } else { Err(refusal()) }
 }
 
 fn parse_domain(text: &str) -> Result<String, String> {

@@ -9,6 +9,7 @@ use super::{
     with_adopt,
 };
 use crate::commands::admin::Session;
+use crate::commands::confirmation::{agrees_to, is_interactive};
 use crate::commands::revoke::wait_for_next_second;
 use crate::commands::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -16,10 +17,10 @@ use http::Method;
 use pico_core::internal::api::management::Tenant;
 use pico_core::internal::management::parse_tenant_name;
 use pico_io::config::{Refusal, parse_bandwidth, parse_count};
-use pico_io::log::{self, units};
+use pico_io::log::units;
 use pico_io::run::Failure;
 use serde_json::{Map, Value, json};
-use std::io::{self, IsTerminal as _};
+use std::io;
 
 pub(super) fn command() -> Command {
     let name = || {
@@ -146,14 +147,12 @@ fn build_merge_patch(matches: &ArgMatches, unset: &[&str]) -> Value {
 }
 
 fn confirm_deletion(name: &str, matches: &ArgMatches) -> io::Result<()> {
-    if matches.get_flag("yes") || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if matches.get_flag("yes") || !is_interactive() {
         return Ok(());
     }
-    let question = format!(
-        "Delete {name} with its credentials, rules, domains, ports, history and usage? [y/N] "
-    );
-    let is_confirmed = matches!(&*log::prompt(&question)?.to_lowercase(), "y" | "yes");
-    is_confirmed.then_some(()).ok_or_else(|| io::Error::other("nothing was deleted"))
+    let question =
+        format!("Delete {name} with its credentials, rules, domains, ports, history and usage?");
+    if agrees_to(&question)? { Ok(()) } else { Err(io::Error::other("nothing was deleted")) }
 }
 
 fn parse_limit(
