@@ -185,9 +185,7 @@ fn create_credential<P: Platform>(
         }
     }
     let (tenant, is_new) = ensure_tenant(session, name, &with_adopt(json!({}), matches))?;
-    let is_takeover = |warning: &(&Value, &str)| warning.0 == "plain_name_taken";
-    let codes = tenant["warning_codes"].as_array().into_iter().flatten();
-    codes.zip(warnings(&tenant)).filter(is_takeover).for_each(|(_, text)| warn(text));
+    warnings_with_code(&tenant, "plain_name_taken").for_each(warn);
     if !is_new {
         warn(&format!("{name} already exists, so this invite gives access to what {name} owns"));
     }
@@ -227,9 +225,8 @@ fn check_signed_token<P: Platform>(
         return Err(why);
     }
     let refusal = error_body(&why).unwrap_or_default();
-    let codes = refusal["warning_codes"].as_array().into_iter().flatten();
-    match codes.zip(warnings(&refusal)).find(|(code, _)| *code == "names_in_use") {
-        Some((_, uses)) if !matches.get_flag("adopt") => Err(io::Error::other(format!(
+    match warnings_with_code(&refusal, "names_in_use").next() {
+        Some(uses) if !matches.get_flag("adopt") => Err(io::Error::other(format!(
             "no invite was printed: {}; to give {name} these names too, pass --adopt",
             log::escape(uses)
         ))),
@@ -276,12 +273,13 @@ fn reserve_ports(session: &mut Session, name: &str) -> Option<String> {
     );
     let tenant =
         tenant.inspect_err(|why| warn(&format!("{name} has no public ports: {why}"))).ok()?;
-    let codes = tenant["warning_codes"].as_array().into_iter().flatten();
-    codes
-        .zip(warnings(&tenant))
-        .filter(|warning| warning.0 == "ports_exhausted")
-        .for_each(|warning| warn(warning.1));
+    warnings_with_code(&tenant, "ports_exhausted").for_each(warn);
     tenant["port_ranges"].as_str().map(String::from)
+}
+
+fn warnings_with_code<'a>(response: &'a Value, wanted: &'a str) -> impl Iterator<Item = &'a str> {
+    let codes = response["warning_codes"].as_array().into_iter().flatten();
+    codes.zip(warnings(response)).filter(move |(code, _)| *code == wanted).map(|(_, text)| text)
 }
 
 /// Returns why the flags or the configuration rule out a credential.

@@ -70,7 +70,6 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "list" => output::print_list::<Credential>(session, &all, &[], matches),
         "delete" => {
             output::delete_object(session, &target, &format!("the credential {id}"), matches)
-                .map(drop)
         }
         "set" => {
             let mut patch = json!({});
@@ -82,10 +81,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
                 Some(None) => patch["expires"] = Value::Null,
                 None => {}
             }
-            output::print_object::<Credential>(
-                matches,
-                &update(session, Method::PATCH, &target, &patch)?,
-            )
+            output::print_object::<Credential>(matches, &update(session, &target, &patch)?)
         }
         _ => output::print_object::<Credential>(matches, &get(session, &target)?),
     }

@@ -90,7 +90,7 @@ fn remove(
 ) -> Result<(), Failure> {
     let Some(endpoint) = arg_value(matches, "endpoint") else {
         let what = format!("the domain {host}");
-        return output::delete_object(session, target, &what, matches).map(drop);
+        return output::delete_object(session, target, &what, matches);
     };
     let target = format!("{target}?endpoint={}", percent_encode(endpoint));
     let response = send_unconditional(session, Method::DELETE, &target, &Value::Null)?;

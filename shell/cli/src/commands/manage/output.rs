@@ -58,21 +58,20 @@ pub(super) fn print_list<T: Row>(
     Ok(())
 }
 
-/// Deletes the object at `target`, which `what` describes, and returns the response.
+/// Deletes the object at `target`, which `what` describes, and prints the response.
 pub(super) fn delete_object(
     session: &mut Session,
     target: &str,
     what: &str,
     matches: &ArgMatches,
-) -> Result<Value, Failure> {
+) -> Result<(), Failure> {
     let existed = get_if_exists(session, target)?.is_some();
     let response = send_unconditional(session, Method::DELETE, target, &Value::Null)?;
     if !existed {
         warn(&format!("nothing changed, because {what} was already deleted"));
     }
     let outcome = if existed { "Deleted" } else { "Did not find" };
-    print(matches, &response, &format!("{outcome} {}.", log::escape(what)))?;
-    Ok(response)
+    print(matches, &response, &format!("{outcome} {}.", log::escape(what)))
 }
 
 pub(super) fn format_table<T: Row>(page: &Value) -> io::Result<String> {

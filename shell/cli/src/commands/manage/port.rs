@@ -49,8 +49,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     let response = match verb {
         "list" => return output::print_list::<Port>(session, "/ports", &["tenant"], matches),
         "delete" => {
-            return output::delete_object(session, &target, &format!("the port {number}"), matches)
-                .map(drop);
+            return output::delete_object(session, &target, &format!("the port {number}"), matches);
         }
         "add" => {
             let named: Vec<_> =

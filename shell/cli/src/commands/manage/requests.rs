@@ -36,15 +36,10 @@ pub(in crate::commands) fn get_if_exists(
     }
 }
 
-/// Sends a PUT or PATCH, and warns if the object already had the requested values.
-pub(super) fn update(
-    session: &mut Session,
-    method: Method,
-    target: &str,
-    body: &Value,
-) -> io::Result<Value> {
+/// Sends a PATCH, and warns if the object already had the requested values.
+pub(super) fn update(session: &mut Session, target: &str, body: &Value) -> io::Result<Value> {
     let before = get_if_exists(session, target)?;
-    send_unconditional(session, method, target, body)
+    send_unconditional(session, Method::PATCH, target, body)
         .inspect(|after| warn_if_unchanged(before.as_ref(), after))
 }
 

@@ -78,13 +78,10 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
     match verb {
         "set" => set(name, matches, session),
         "list" => output::print_list::<Rule>(session, "/rules", &["tenant"], matches),
-        "delete" => output::delete_object(
-            session,
-            &rule_api_path(name),
-            &format!("the rule for {name}"),
-            matches,
-        )
-        .map(drop),
+        "delete" => {
+            let what = format!("the rule for {name}");
+            output::delete_object(session, &rule_api_path(name), &what, matches)
+        }
         _ => output::print_object::<Rule>(matches, &get(session, &rule_api_path(name))?),
     }
 }

@@ -13,7 +13,6 @@ use crate::commands::confirmation::{agrees_to, is_interactive};
 use crate::commands::revoke::wait_for_next_second;
 use crate::commands::{flag, option};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use http::Method;
 use pico_core::internal::api::management::Tenant;
 use pico_core::internal::management::parse_tenant_name;
 use pico_io::config::{Refusal, parse_bandwidth, parse_count};
@@ -91,19 +90,14 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             wait_for_next_second();
             return Ok(());
         }
-        "create" if matches.get_flag("new") => replace_if_match(
-            session,
-            &target,
-            None,
-            &with_adopt(build_merge_patch(matches, &[]), matches),
-        )?,
+        "create" if matches.get_flag("new") => {
+            let body = with_adopt(build_merge_patch(matches, &[]), matches);
+            replace_if_match(session, &target, None, &body)?
+        }
         "create" => {
             let before = get_if_exists(session, &target)?;
-            let (tenant, is_new) = ensure_tenant(
-                session,
-                name,
-                &with_adopt(build_merge_patch(matches, &[]), matches),
-            )?;
+            let body = with_adopt(build_merge_patch(matches, &[]), matches);
+            let (tenant, is_new) = ensure_tenant(session, name, &body)?;
             warn_if_unchanged(before.as_ref(), &tenant);
             if !is_new {
                 warn(&format!("{name} already exists, and keeps its other settings; see --new"));
@@ -115,10 +109,10 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             if changes == json!({}) {
                 return Err(Refusal("nothing to change; see pico tenant set --help".into()).into());
             }
-            update(session, Method::PATCH, &target, &changes)?
+            update(session, &target, &changes)?
         }
         "suspend" | "resume" => {
-            update(session, Method::PATCH, &target, &json!({ "suspended": verb == "suspend" }))?
+            update(session, &target, &json!({ "suspended": verb == "suspend" }))?
         }
         _ => get(session, &target)?,
     };
