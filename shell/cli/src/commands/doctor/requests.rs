@@ -25,17 +25,8 @@ impl Requester {
         self.get(origin, PROBE_PATH, &[])
     }
 
-    /// Requests the root path of `origin` from its known addresses.
-    pub(super) fn get_root(
-        &mut self,
-        origin: &Origin,
-        headers: &[(&str, &str)],
-    ) -> Result<Response, Error> {
-        self.get(origin, "", headers)
-    }
-
     /// Like [`Self::get_path`], but detects a server that gets its certificates on demand.
-    fn get(
+    pub(super) fn get(
         &mut self,
         origin: &Origin,
         path: &str,

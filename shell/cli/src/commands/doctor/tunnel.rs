@@ -54,7 +54,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let channel = Channel::new(&origin.host, origin.uses_tls, false);
     let token = profile.token.as_ref().filter(|_| channel.check(profile.requires_tls()).is_ok());
     let bearer = token.map(|token| format!("Bearer {token}"));
-    let mut response = cx.requester.get_root(&origin, &headers);
+    let mut response = cx.requester.get(&origin, "", &headers);
     for _ in 0..RETRIES {
         let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());
         match (status, &bearer) {
@@ -65,7 +65,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
             (502 | 503, _) => thread::park_timeout(RETRY_DELAY),
             _ => break,
         }
-        response = cx.requester.get_root(&origin, &headers);
+        response = cx.requester.get(&origin, "", &headers);
     }
     let Response { head, body } = response.map_err(|why| request_problem(cx, &origin, &why))?;
     if !tunnel.is_own_response(&body) {

@@ -53,20 +53,15 @@ impl WebServer {
     /// Returns `None` unless the subject is a node that only a proxy on its machine can reach.
     pub(super) fn detect(subject: &TargetServer) -> Option<Self> {
         let local = subject.node()?;
-        let node = local.server.proxy;
+        let node_address = local.server.proxy;
         let port = Origin::parse(&local.public_url()?).ok()?.port;
         let mut trusted = local.server.trusted_proxies();
-        let is_behind = node.ip().is_loopback()
-            && node.port() != port
+        let is_behind = node_address.ip().is_loopback()
+            && node_address.port() != port
             && trusted.any(|network| network.addr().is_loopback());
         let tls = ClientTls { insecure: true, root_cas: None, ..subject.tls.clone() };
-        let reads_export = local.config_value("acme.export-dir").is_some();
-        is_behind.then_some(Self {
-            node_address: node,
-            port,
-            reads_exported_certificates: reads_export,
-            tls,
-        })
+        let reads_exported_certificates = local.config_value("acme.export-dir").is_some();
+        is_behind.then_some(Self { node_address, port, reads_exported_certificates, tls })
     }
 
     /// Checks that the web server forwards the domain and the names under it. The later checks
