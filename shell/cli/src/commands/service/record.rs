@@ -1,8 +1,7 @@
 //! The directory in which Pico stores a service's command, environment and log.
 
 use super::protection::Protection;
-use super::step::Step;
-use crate::commands::cert::shell_quote_path;
+use super::step::{Step, command_line};
 use pico_io::config::Refusal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,9 +33,7 @@ pub(super) struct ServiceDirectory(pub(super) PathBuf);
 impl Record {
     /// Returns the command as a user would type it.
     pub(super) fn command_line(&self) -> String {
-        let words: Vec<_> =
-            self.arguments.iter().map(|word| shell_quote_path(Path::new(word))).collect();
-        format!("pico {}", words.join(" "))
+        format!("pico {}", command_line(&self.arguments))
     }
 
     /// Returns the value of a flag.

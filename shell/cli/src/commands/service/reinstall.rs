@@ -8,6 +8,7 @@ use super::invocation::INHERITED_VARIABLES;
 use super::manager::Scope;
 use super::record::Record;
 use super::status::InstalledService;
+use super::step::command_line;
 use super::{CONFIG_ARG, ENV_ARG, REPLACE_ARG, RUN_AS_ARG, SERVICE_NAME_ARG, USER_ARG, protection};
 use crate::commands::cert::shell_quote_path;
 use crate::commands::screen::report::Endpoint;
@@ -102,8 +103,7 @@ fn command(
     words.extend(foreign.map(|variable| format!("--{ENV_ARG}={variable}")));
     words.extend(record.arguments.iter().cloned());
     words.push("--public".into());
-    let words: Vec<_> = words.iter().map(|word| shell_quote_path(Path::new(word))).collect();
-    let install = format!("{pico} service install {}", words.join(" "));
+    let install = format!("{pico} service install {}", command_line(&words));
     // The installation chooses the root directory if no path depends on the working directory.
     if record.directory.parent().is_none() {
         install

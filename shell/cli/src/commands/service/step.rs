@@ -160,7 +160,8 @@ pub(super) fn pause(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-fn command_line(words: &[impl AsRef<str>]) -> String {
+/// Joins words, quoted for a shell.
+pub(super) fn command_line(words: &[impl AsRef<str>]) -> String {
     words
         .iter()
         .map(|word| shell_quote_path(Path::new(word.as_ref())))
