@@ -37,8 +37,7 @@ pub(super) fn temporary(token: Option<&str>) -> io::Result<Option<String>> {
 ///
 /// Webhooks store the resulting URL, so the result must be the same in every version.
 pub(super) fn stable(token: Option<&str>, key: &str) -> String {
-    let claims = token.and_then(token::unverified_claims).unwrap_or_default();
-    let subject = claims.get("sub").and_then(Value::as_str).map(str::to_owned);
+    let subject = token.and_then(token::unverified_subject);
     let account = ["USER", "USERNAME"].iter().find_map(|name| env::var(name).ok());
     let user = subject.clone().or(account).unwrap_or_default();
     // Unlike a subject, an account name such as `root` is not unique among a server's users.
@@ -83,9 +82,8 @@ pub(super) fn describe_run(agent: &Agent) -> Option<AgentRun> {
 
 /// Encodes a resolved name together with the token's user, for [`pinned`].
 pub(super) fn pin(token: Option<&str>, name: &str) -> String {
-    let claims = token.and_then(token::unverified_claims).unwrap_or_default();
-    let subject = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
-    format!("{:016x}:{name}", short_hash(subject))
+    let subject = token.and_then(token::unverified_subject).unwrap_or_default();
+    format!("{:016x}:{name}", short_hash(&subject))
 }
 
 /// Returns the name with which this process was installed as a service, unless the token is

@@ -304,7 +304,7 @@ pub(super) fn warn_if_unencrypted(profile: &Profile) {
 }
 
 fn token_subject(profile: &Profile) -> Option<String> {
-    Some(token::unverified_claims(profile.token.as_ref()?)?.get("sub")?.as_str()?.to_owned())
+    token::unverified_subject(profile.token.as_ref()?)
 }
 
 /// Returns when a profile's token expires, in Unix seconds, if the token reveals that.

@@ -34,6 +34,11 @@ pub fn unverified_claims(token: &str) -> Option<Claims> {
     jsonwebtoken::dangerous::insecure_decode_claims(token).ok()
 }
 
+/// Returns a JWT's subject (`sub`) without verifying its signature.
+pub fn unverified_subject(token: &str) -> Option<String> {
+    Some(unverified_claims(token)?.get("sub")?.as_str()?.to_owned())
+}
+
 /// Returns the index of the key that signed the token.
 pub fn signing_key_index(keys: &[Key], token: &str) -> Option<usize> {
     let header = decode_header(token).ok()?;

@@ -1,7 +1,7 @@
 //! Finds an agent's latest token, which can change while the agent runs.
 
 use super::{Agent, read_token};
-use crate::auth::token::unverified_claims;
+use crate::auth::token::unverified_subject;
 use crate::config::{ProfileInUse, Profiles};
 use crate::parse::channel::Channel;
 use std::path::PathBuf;
@@ -62,7 +62,8 @@ impl TokenOrigin {
 
 impl SavedLogin {
     pub(super) fn new(profile: &str, url: &str, token: &str) -> Self {
-        Self { profile: profile.into(), url: url.into(), is_proxy_url: false, user: subject(token) }
+        let user = unverified_subject(token);
+        Self { profile: profile.into(), url: url.into(), is_proxy_url: false, user }
     }
 
     /// Returns the login of a forwarder, which connects to the proxy port.
@@ -77,11 +78,8 @@ impl SavedLogin {
         let is_protected = Channel::of_url(url).check(profile.requires_tls()).is_ok();
         let is_same_server = url == self.url && is_protected;
         let token = profile.token?;
-        let is_same = is_same_server && self.user.is_some() && subject(&token) == self.user;
+        let is_same =
+            is_same_server && self.user.is_some() && unverified_subject(&token) == self.user;
         Some(if is_same { Renewal::SameUser(token) } else { Renewal::Foreign(token) })
     }
-}
-
-fn subject(token: &str) -> Option<String> {
-    Some(unverified_claims(token)?.get("sub")?.as_str()?.to_owned())
 }
