@@ -34,5 +34,10 @@ impl EndpointAccess {
 /// Returns the lines for the details of an endpoint.
 pub(super) fn detail_lines(row: &Row) -> Vec<(&'static str, String)> {
     let urls = row.urls.iter().map(|url| ("url", url.clone()));
-    urls.chain(row.audience.clone().map(|text| ("access", text))).collect()
+    urls.chain([("access", audience(row))]).collect()
+}
+
+/// Returns who can connect to an endpoint, which a node of 0.1.6 does not report.
+pub(super) fn audience(row: &Row) -> String {
+    row.audience.clone().unwrap_or_else(|| "unknown until the node is upgraded".into())
 }

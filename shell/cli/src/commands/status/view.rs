@@ -78,7 +78,7 @@ pub(super) fn format_endpoints(
             let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
             let known = reach.get(&row.endpoint, &row.protocol);
             let url = known.and_then(|endpoint| endpoint.urls.first().cloned()).unwrap_or_default();
-            let access = known.and_then(|endpoint| endpoint.audience.clone()).unwrap_or_default();
+            let access = known.map(endpoint_access::audience).unwrap_or_default();
             let endpoint = with_protocol(row.endpoint, Some(&row.protocol));
             let endpoint =
                 endpoint + &problem + &format_avoided_upstreams(row.unavailable, row.ejected);
