@@ -177,12 +177,11 @@ fn unsupported_format(label: &str) -> Option<PemError> {
 
 /// Checks that the file looks like PEM and returns its trimmed, non-empty lines.
 fn lines(bytes: &[u8]) -> Result<Vec<String>, PemError> {
-    let text = match bytes {
+    match bytes {
         [] => return Err(PemError::Input("is empty")),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
             return Err(PemError::Input("is UTF-16: save it as UTF-8"));
         }
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest,
         // A PKCS #12 file begins with its version, 3.
         [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => {
             return Err(PemError::Input(
@@ -195,9 +194,10 @@ fn lines(bytes: &[u8]) -> Result<Vec<String>, PemError> {
                  NEW (for a key, use pkey instead of x509)",
             ));
         }
-        [..] => bytes,
-    };
-    let text = String::from_utf8_lossy(text);
+        [..] => {}
+    }
+    // A chain that was joined from several files can have a byte order mark before each part.
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
     if !text.contains(BEGIN) {
         return Err(PemError::Input("is not PEM: no line starts with -----BEGIN"));
     }
@@ -244,6 +244,7 @@ mod tests {
         let both = format!("{CERT}{KEY}");
         assert_eq!(read(&both), (1, 1));
         assert_eq!(read(&format!("\u{feff}{both}")), (1, 1), "a byte order mark");
+        assert_eq!(read(&format!("\u{feff}{both}").repeat(2)), (2, 2), "two joined files");
         assert_eq!(read(&both.replace('\n', "\r\n")), (1, 1));
         assert_eq!(read(&both.replace('\n', "\r")), (1, 1));
         assert_eq!(read(&both.replace('\n', "\n    ")), (1, 1), "indented, as in YAML");
