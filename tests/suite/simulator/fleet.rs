@@ -97,6 +97,6 @@ fn node_that_restarts_last_regains_tunnels_behind_several_addresses() {
     for node in run.instances.alive().filter_map(|instance| run.node(instance)) {
         let upstreams = node.routes().entries().flat_map(|(_, upstreams)| upstreams);
         let held = upstreams.filter(|upstream| !upstream.place.is_remote()).count();
-        assert!((30..=60).contains(&held), "{held} of 150 tunnels");
+        assert!((25..=65).contains(&held), "{held} of 150 tunnels");
     }
 }

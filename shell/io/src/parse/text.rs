@@ -30,7 +30,7 @@ pub(crate) fn read_rules(file: &Path) -> Result<String, String> {
 }
 
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
-/// be read only once. A starting process first [waits](read_when_complete) for the file's writer.
+/// be read only once. A starting process first waits for the file's writer.
 pub fn read_cached(file: &Path) -> Result<String, String> {
     let mut files = lock(&READ_CACHE);
     let load = || read_when_complete(file, || read(file, FILE_MAX));
