@@ -72,7 +72,7 @@ pub struct Visit {
 /// The reason why a rule denies a visit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Denial {
-    /// The custom domain is not assigned, so the name selects another endpoint.
+    /// The custom domain is not assigned, so the name selects another endpoint, or none.
     UnknownDomain,
     /// The endpoint requires TLS passthrough for this request, or does not offer it.
     Passthrough,
@@ -192,8 +192,10 @@ impl Visitor {
 
 impl Denial {
     /// Returns whether a denial can cause an error response with this status.
-    pub const fn explains(self, status: u16, is_tcp: bool) -> bool {
+    pub fn explains(self, status: u16, is_tcp: bool, case: &Case) -> bool {
         match self {
+            // Nodes with a login have a public URL, outside which a host selects nothing.
+            Self::UnknownDomain if case.shape.has_login() => matches!(status, 400 | 503),
             Self::UnknownDomain => matches!(status, 401 | 403 | 407 | 502 | 503),
             Self::Passthrough => status == 421,
             Self::Network => status == 403,

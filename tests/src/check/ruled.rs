@@ -96,10 +96,11 @@ fn judge(run: &Run, visit: &Visit, arrived: Option<Instant>) -> Result<(), Strin
     let has_wrong_date = disruptions::wrong_date(run, visit.began, visit.decided).is_some();
     let may_be_expired =
         has_wrong_date && matches!(status, 401 | 407) && visit.visitor.login.is_none();
-    let is_private = run.is_stranger(visit.id) && Denial::Credentials.explains(status, true);
+    let is_private =
+        run.is_stranger(visit.id) && Denial::Credentials.explains(status, true, &run.case);
     if may_be_expired
         || is_private
-        || denials.iter().any(|it| it.explains(status, visit.way.is_some()))
+        || denials.iter().any(|it| it.explains(status, visit.way.is_some(), &run.case))
     {
         return Ok(());
     }

@@ -267,7 +267,8 @@ impl Run {
         let private = self.is_stranger(visit.id).then_some(Denial::Credentials);
 
         rules.iter().filter_map(|rule| rule.denial(visit)).chain(private).any(|denial| {
-            is_direct || visit.refusal.is_some_and(|it| denial.explains(it, visit.way.is_some()))
+            let is_explained = |status| denial.explains(status, visit.way.is_some(), &self.case);
+            is_direct || visit.refusal.is_some_and(is_explained)
         })
     }
 
