@@ -63,6 +63,8 @@ class Values(unittest.TestCase):
         expected = flatten(yaml.safe_load(text.replace(directory, "/etc/pico")))
         # A pod listens on unprivileged ports, keeps its state on a volume, and joins a cluster.
         del expected["proxy.bind-addr"]
+        # No pico init runs on a new volume, so a first start would look like a lost state.
+        del expected["require-state"]
         expected |= {
             "proxy.redirect-addr": ":8080",
             "proxy.redirect-port": 443,
