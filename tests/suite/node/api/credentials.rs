@@ -336,7 +336,8 @@ fn queued_request_does_not_run_after_its_tenant_is_suspended() {
 
 #[test]
 fn credential_that_has_not_arrived_is_retried_for_a_while() {
-    let (first, second) = (&mut node(0, &ALL), &mut node(1, &ALL));
+    let first = &mut node(0, &ALL);
+    let second = &mut node(1, &ALL);
     let ((token, _), (deleted, path)) = (create(first, ""), create(first, ""));
     ok(first, &format!("DELETE {path}"), "");
     assert_eq!(register(second, "acme", &token), 503);

@@ -172,7 +172,8 @@ fn revocation_that_evidently_misses_its_target_is_refused() {
 #[test]
 fn revocation_covers_credentials_that_a_tenant_creates_during_a_partition() {
     for (query, expected) in [("subject=acme", 401), ("endpoint=acme", 403)] {
-        let (first, second) = (&mut node(0, &ALL), &mut node(1, &ALL));
+        let first = &mut node(0, &ALL);
+        let second = &mut node(1, &ALL);
         let (mut token, _) = create(first, r#"{"scope": "manage"}"#);
         ok(second, &format!("POST /revocations?{query}"), "");
         first.set_clock(UNIX + 100);

@@ -239,7 +239,8 @@ fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
 #[test]
 fn shortcut_does_not_change_the_load_balance_between_agents() {
     let (mut c, _) = cluster();
-    let (other, shortcut) = (c.agent(2, 0, "a"), shortcut(&mut c, 1));
+    let other = c.agent(2, 0, "a");
+    let shortcut = shortcut(&mut c, 1);
     c.asks(40, GET);
     assert_eq!([other, shortcut].map(|agent| c.agents[agent].1.called.len()), [20, 20]);
 }
