@@ -38,6 +38,7 @@ impl EndpointBuilder {
     }
 
     /// Requires HTTP Basic authentication, and accepts this user. Repeat the call to add users.
+    /// Clients can also send `user:password` as a bearer token, as they do with an API key.
     pub fn basic_auth(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
         self.options.users.push((user.into(), password.into()));
         self

@@ -26,6 +26,16 @@ impl Token {
     }
 }
 
+/// Returns the API key in the header `name`: a bearer value of the form `user:password`.
+pub(crate) fn find_api_key<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
+    Token::find(fields, name)?.ok().filter(|value| is_api_key(value))
+}
+
+/// Returns whether a bearer value is an API key. No token contains a colon (RFC 6750, section 2.1).
+pub(crate) fn is_api_key(value: &[u8]) -> bool {
+    memchr::memchr(b':', value).is_some()
+}
+
 /// Returns the credentials that follow `scheme` in the header `name`, or `None` if the header is
 /// absent. A repeated header, another scheme, or empty or oversized credentials are an error.
 pub(crate) fn find_credentials<'a>(

@@ -38,9 +38,9 @@ pub(crate) fn default_error_message(reason: &Reason) -> &dyn Display {
 /// The error message for a missing or rejected token. It does not reveal why a token was rejected.
 const TOKEN_REQUIRED_MESSAGE: &str = "a valid bearer token is required";
 
-/// The error message for missing or wrong HTTP Basic credentials.
-pub(crate) const PASSWORD_REQUIRED_MESSAGE: &str =
-    "a valid username and password are required (HTTP Basic authentication)";
+/// The error message for a missing or wrong password.
+pub(crate) const PASSWORD_REQUIRED_MESSAGE: &str = "a valid username and password are required \
+    (HTTP Basic authentication, or NAME:PASSWORD as the API key)";
 
 /// Builds the error response for `reason` with a custom message.
 pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {

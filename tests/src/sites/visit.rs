@@ -146,18 +146,22 @@ impl Visit {
     /// Returns the head of the HTTP or CONNECT request. `token` is that of the visit's tenant.
     pub fn request_head(&self, token: Option<&str>) -> String {
         let host = self.host.name();
-        let basic = |password: &str| format!("Basic {}", BASE64.encode(password.as_bytes()));
+        // Every third visitor sends its passwords as API keys.
+        let encode = |password: &str| match self.id % 3 {
+            0 => format!("Bearer {password}"),
+            _ => format!("Basic {}", BASE64.encode(password.as_bytes())),
+        };
         let only_for = |kind, value: &str| (self.kind == kind).then(|| value.to_owned());
         let (mut head, headers) = if self.kind == VisitKind::Connect {
             let credentials =
-                token.map(|token| format!("Bearer {token}")).or(self.password.map(basic));
+                token.map(|token| format!("Bearer {token}")).or(self.password.map(encode));
             (format!("CONNECT {host}:1 HTTP/1.1\r\n"), vec![("Proxy-Authorization", credentials)])
         } else {
             let headers = vec![
                 ("Host", Some(host)),
                 ("X-Visit", Some(self.id.to_string())),
-                ("X-Pico-Authorization", self.password.map(basic)),
-                ("Authorization", self.agent_password.map(basic)),
+                ("X-Pico-Authorization", self.password.map(encode)),
+                ("Authorization", self.agent_password.map(encode)),
                 ("X-Download", only_for(VisitKind::Download, "1")),
                 ("Connection", only_for(VisitKind::WebSocket, "Upgrade")),
                 ("Upgrade", only_for(VisitKind::WebSocket, "websocket")),

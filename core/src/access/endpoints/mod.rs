@@ -31,4 +31,4 @@ pub use rule::{Authentication, Rule};
 pub(crate) use rule::{RuleRejection, basic_challenge};
 pub use rules::Rules;
 pub use users::Users;
-pub(crate) use users::{Lookup, basic_credentials, look_up};
+pub(crate) use users::{Lookup, basic_credentials, find_password, look_up};

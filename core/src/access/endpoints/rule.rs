@@ -11,6 +11,7 @@ use crate::access::login::AllowList;
 use crate::access::private_link::PrivateLink;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::protocols::bearer::find_api_key;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::is_override_header;
 use crate::protocols::protection::Restriction;
@@ -199,17 +200,19 @@ impl Rule {
         !self.public_paths.is_empty() && paths::any_matches(&self.public_paths, head)
     }
 
-    /// Removes an `Authorization` header that can hold one of the rule's passwords. Browsers also
+    /// Removes an `Authorization` header that can hold one of the rule's passwords. Clients also
     /// send it with the requests that need no credentials.
     pub(crate) fn strip_password(&self, fields: &mut Fields) {
-        if let Authentication::Basic(users) = &self.authentication
-            && let Some(text) = basic_credentials(fields, "authorization")
-            && match look_up(users, &text, &self.endpoint) {
+        let Authentication::Basic(users) = &self.authentication else { return };
+        let is_own = match basic_credentials(fields, "authorization") {
+            Some(text) => match look_up(users, &text, &self.endpoint) {
                 Lookup::Accepted => true,
                 Lookup::NeedsHashCheck(check) => check.hash_belongs_to_user,
                 Lookup::Rejected => false,
-            }
-        {
+            },
+            None => find_api_key(fields, "authorization").is_some_and(|key| users.has_user_of(key)),
+        };
+        if is_own {
             fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
         }
     }

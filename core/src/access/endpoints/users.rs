@@ -1,10 +1,10 @@
-//! Credentials for HTTP Basic authentication (RFC 7617).
+//! Users and their passwords, which clients send as Basic credentials (RFC 7617) or as an API key.
 
 use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
-use crate::protocols::bearer::find_credentials;
+use crate::protocols::bearer::{find_api_key, find_credentials};
 use crate::protocols::head::Fields;
 use data_encoding::BASE64;
 
@@ -21,6 +21,8 @@ struct Entries {
     plain: BTreeSet<Digest>,
     /// The password hashes, by the digest of the user name.
     hashed: BTreeMap<Digest, PasswordHash>,
+    /// The digests of all user names.
+    names: BTreeSet<Digest>,
     /// The number of entries, including duplicates.
     count: usize,
 }
@@ -64,8 +66,7 @@ impl PresentedPassword {
     /// Returns the user's name. Report it only once the password is accepted, because people
     /// mistype passwords into that field.
     pub(crate) fn user(&self) -> String {
-        let name = self.credentials.split(|byte| *byte == b':').next().unwrap_or_default();
-        String::from_utf8_lossy(name).into_owned()
+        String::from_utf8_lossy(user_name(&self.credentials)).into_owned()
     }
 
     /// Returns whether `users` accepts the credentials without the computation of another hash.
@@ -104,6 +105,11 @@ impl Users {
     /// Returns a number that only the clones of this list share.
     pub(super) fn allocation_id(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
+    }
+
+    /// Returns whether `user:password` names one of the users, whatever the password.
+    pub(super) fn has_user_of(&self, credentials: &[u8]) -> bool {
+        self.0.names.contains(&Digest::of(&[user_name(credentials)]))
     }
 
     /// Returns whether `other` has every entry of this list.
@@ -184,6 +190,7 @@ pub fn add_user(users: &mut Users, line: &str) -> Result<(), InvalidUser> {
         }
         Some((_, Err(error))) => return Err(error),
     }
+    entries.names.insert(Digest::of(&[user_name(line.as_bytes())]));
     entries.count += 1;
     Ok(())
 }
@@ -212,6 +219,7 @@ pub(crate) fn add_stored_user(
     let digest = BASE64.decode(stored.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
     let entries = Arc::make_mut(&mut users.0);
     entries.plain.insert(Digest(digest.ok_or(InvalidUser::Malformed)?));
+    entries.names.insert(Digest::of(&[name.as_bytes()]));
     entries.count += 1;
     Ok(())
 }
@@ -225,6 +233,15 @@ impl fmt::Debug for Users {
 /// Returns the decoded `user:password` from the header `name`, if it holds valid Basic credentials.
 pub(crate) fn basic_credentials(fields: &Fields, name: &str) -> Option<Vec<u8>> {
     BASE64.decode(find_credentials(fields, name, b"basic ")?.ok()?).ok()
+}
+
+/// Returns the `user:password` from the header `name`, if it holds Basic credentials or an API key.
+pub(crate) fn find_password(fields: &Fields, name: &str) -> Option<Vec<u8>> {
+    basic_credentials(fields, name).or_else(|| find_api_key(fields, name).map(<[u8]>::to_vec))
+}
+
+fn user_name(credentials: &[u8]) -> &[u8] {
+    credentials.split(|byte| *byte == b':').next().unwrap_or_default()
 }
 
 /// The maximum length of `user:password`, in bytes.

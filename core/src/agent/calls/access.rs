@@ -7,7 +7,7 @@ use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::users::PresentedPassword;
 use crate::access::endpoints::{
-    Authentication, Rule, RuleRejection, Users, basic_challenge, basic_credentials,
+    Authentication, Rule, RuleRejection, Users, basic_challenge, find_password,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
 use crate::agent::listeners::Listener;
@@ -146,14 +146,14 @@ pub(super) fn admit(
     Ok(Admitted { pending_password_check: check, proof: proof.map(Box::new) })
 }
 
-/// Strips the Basic credentials, and returns them with the check that remains, if any.
+/// Strips the password, and returns it with the check that remains, if any.
 fn check_password(
     rule: &Rule,
     users: &Users,
     head: &mut RequestHead,
 ) -> Result<(PresentedPassword, Option<Box<PasswordCheck>>), RuleRejection> {
     let [own, usual] = [rules::PICO_AUTHORIZATION_HEADER, AUTHORIZATION]
-        .map(|name| basic_credentials(&head.fields, name));
+        .map(|name| find_password(&head.fields, name));
     let find = |text| PresentedPassword::look_up(users, text, &rule.endpoint);
     let is_repeated = own == usual;
     // A client can still send the password of a server that no longer requires one.

@@ -3,6 +3,7 @@
 mod admission;
 mod agent_ports;
 mod allow_list;
+mod api_keys;
 mod caching;
 mod call_queue;
 mod chunked_upgrades;

@@ -5,7 +5,9 @@ use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::users::PresentedPassword;
-use crate::access::endpoints::{Authentication, EffectiveRule, basic_challenge, basic_credentials};
+use crate::access::endpoints::{
+    Authentication, EffectiveRule, basic_challenge, basic_credentials, find_password,
+};
 use crate::access::login::wire;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -152,10 +154,10 @@ impl Admission {
     }
 }
 
-/// Returns the Basic credentials, and removes `Authorization` unless it is meant for the service.
+/// Returns `user:password`, and removes `Authorization` unless it is meant for the service.
 fn take_password(fields: &mut Fields) -> Option<Vec<u8>> {
     let is_own = fields.get(TOKEN_HEADER).is_some();
-    let text = basic_credentials(fields, if is_own { TOKEN_HEADER } else { AUTHORIZATION });
+    let text = find_password(fields, if is_own { TOKEN_HEADER } else { AUTHORIZATION });
     if !is_own {
         fields.retain(|name, _| !name.eq_ignore_ascii_case(AUTHORIZATION.as_bytes()));
     }

@@ -3,6 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::seed::splitmix64;
 use crate::node::model::config::{NodeConfig, Proxies};
+use crate::protocols::bearer::is_api_key;
 use crate::protocols::head::{
     Absolute, Fields, Line, RequestHead, ResponseHead, elements, is_valid_authority,
 };
@@ -30,12 +31,15 @@ pub(super) fn rewrite_request(head: &mut RequestHead, context: &RequestContext<'
     });
     // The node never sends trailers to an HTTP/1.0 client.
     let trailers = context.version != Version::HTTP_10 && rules::accepts_trailers(fields);
-    // Admission has removed the node's own password, so this one is for the agent.
-    let is_basic = |line: &Line| {
-        let scheme = fields.bytes_at(line.value).get(..6);
-        scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
+    // Admission has removed the node's own password, so this one is for the agent. A token is not.
+    let is_password = |line: &Line| {
+        let value = fields.bytes_at(line.value);
+        let has_scheme = |scheme: &[u8]| {
+            value.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme))
+        };
+        has_scheme(b"basic ") || is_api_key(value) && has_scheme(b"bearer ")
     };
-    let password = fields.find_line(rules::PICO_AUTHORIZATION_HEADER).filter(is_basic);
+    let password = fields.find_line(rules::PICO_AUTHORIZATION_HEADER).filter(is_password);
     rules::strip_hop_by_hop_with(fields, context.upgrade, |name| {
         rules::is_pico_header(name) || rules::is_forwarding_header(name)
     });
