@@ -233,6 +233,11 @@ impl AccessReport {
         self.restrictions.contains(&restriction)
     }
 
+    /// Returns whether the node refuses clients because the endpoint is neither public nor protected.
+    pub(crate) fn is_unpublished(&self) -> bool {
+        self.has(Restriction::Undeclared) || self.has(Restriction::Local)
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let [restrictions, more] = Restriction::to_bits(&self.restrictions).to_le_bytes();
         let flags = more

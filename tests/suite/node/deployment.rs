@@ -55,6 +55,8 @@ pub(crate) struct Process {
     pub(crate) requests: Vec<String>,
     /// The latest report of who can reach the listener.
     pub(crate) access: ListenerAccess,
+    /// How often the agent has reported that the server refused a visitor.
+    pub(crate) refusals: usize,
 }
 
 /// Returns a listener with some of the flags `public`, `password` (for bob), `office`, `tcp`, `udp`
@@ -132,7 +134,15 @@ impl Deployment {
         options.instance = Some(self.agents.len() as u64 + 1);
         let rig = agent_kit::Rig::new(options);
         let (tunnels, services, requests, access) = Default::default();
-        self.agents.push(Process { rig, tunnels, services, accepted: 0, requests, access });
+        self.agents.push(Process {
+            rig,
+            tunnels,
+            services,
+            accepted: 0,
+            requests,
+            access,
+            refusals: 0,
+        });
         self.pass(SETTLING_TIME);
         self.agents.len() - 1
     }
@@ -382,6 +392,7 @@ impl Process {
             has_moved |= has_ended || !up.is_empty() || !down.is_empty();
         }
         for event in self.rig.take_log_events() {
+            self.refusals += usize::from(matches!(event, LogEvent::VisitorRefused { .. }));
             if let LogEvent::AccessChanged { access, .. } = event {
                 self.access = access;
             }

@@ -117,6 +117,13 @@ impl AccessView {
         self.former_nodes.truncate(REPORTED_NODES_MAX);
     }
 
+    /// Returns whether a node repeats its report, which it does after it has refused a client.
+    pub(super) fn is_refusal_notice(&self, conn: ConnId, report: &AccessReport) -> bool {
+        let mut tunnels = self.tunnels.iter();
+        report.is_unpublished()
+            && tunnels.any(|tunnel| tunnel.conn == conn && tunnel.report.as_ref() == Some(report))
+    }
+
     pub(super) fn on_access_report(&mut self, conn: ConnId, report: AccessReport) {
         let Some(tunnel) = self.tunnels.iter_mut().find(|tunnel| tunnel.conn == conn) else {
             return;

@@ -33,6 +33,10 @@ impl Tunnels {
         let AccessReport { standby, name_in_use, .. } = report;
         let group = self.group_mut(at);
         let is_current = group.state == ListenerState::Active && !group.access.superseded;
+        if is_current && group.tcp.is_none() && group.access.is_refusal_notice(conn, &report) {
+            let (_, service) = group.endpoint_and_service_names();
+            io.log(LogEvent::VisitorRefused { endpoint: group.endpoint.clone(), service });
+        }
         if is_current && name_in_use && group.role.is_none() {
             self.groups.deactivate(at.listener, ListenerState::Rejected);
             return self.give_up(io, at, NAME_IN_USE);

@@ -98,7 +98,7 @@ pub(super) const NO_ACCESS: Cause = Cause {
     remedy: RULE_REMEDY,
     page: Some((
         "Access denied",
-        "This site is not public, or does not allow access from your network or with your token.",
+        "This site does not allow access from your network or with your token.",
     )),
 };
 pub(super) const WRONG_PATH: Cause = Cause {

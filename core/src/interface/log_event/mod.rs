@@ -357,6 +357,13 @@ pub enum LogEvent {
         /// The service's address.
         service: String,
     },
+    /// The server has refused a client of an HTTP listener that is neither public nor protected.
+    VisitorRefused {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+    },
     /// A listener's only tunnel has stopped responding, so the agent opens another one.
     TunnelStalled {
         /// The listener's endpoint.

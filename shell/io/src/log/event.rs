@@ -283,6 +283,10 @@ pub fn event(event: &LogEvent) {
             let hint = "restart the agent for a new link, or raise service.access.link-lifetime";
             warn!(target: TUNNEL, %endpoint, service, hint, "private link expired");
         }
+        LogEvent::VisitorRefused { endpoint, service } => {
+            let hint = "the endpoint is not published; make it public, or add a protection";
+            warn!(target: TUNNEL, %endpoint, service, hint, "the server refused a visitor");
+        }
         LogEvent::ServiceHealthy { endpoint, service, first: true } => {
             info!(target: PROCESS, %endpoint, service, "service healthy");
         }

@@ -77,6 +77,21 @@ fn closed_endpoint_is_reported_to_its_agent() {
 }
 
 #[test]
+fn visitor_and_owner_learn_that_the_site_is_not_published() {
+    let site = &mut Deployment::new(2);
+    site.start(listener("acme-a", ""));
+    site.pass(Duration::from_secs(2));
+    assert_eq!(site.agents[0].refusals, 0);
+    for (headers, kind) in [("sec-fetch-mode: navigate\r\n", "text/html"), ("", "json")] {
+        let response = site.fetch(OFFICE, "GET acme-a", headers);
+        assert!(response.contains(kind) && response.contains("--public"), "{response}");
+        assert_eq!((status(&response), site.agents[0].refusals), (403, 1));
+    }
+    site.pass(Duration::from_secs(61));
+    assert_eq!((site.visit("GET acme-a", ""), site.agents[0].refusals), (403, 2));
+}
+
+#[test]
 fn node_logs_each_time_that_an_endpoint_becomes_closed() {
     let closed = |site: &mut Deployment| {
         site.pass(Duration::from_secs(2));

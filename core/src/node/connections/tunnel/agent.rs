@@ -22,6 +22,7 @@ use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
+use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::status;
@@ -166,6 +167,10 @@ impl AgentConnection {
     pub(in crate::node) fn send_access_report(&mut self, report: &AccessReport) {
         if let Stage::Open(tunnel) = &mut self.stage {
             tunnel.send_access_report(report);
+        }
+        if let Some(registration) = &mut self.registration {
+            registration.unpublished_report =
+                report.is_unpublished().then(|| Box::new((report.clone(), Throttle::default())));
         }
     }
 

@@ -6,6 +6,7 @@ use crate::access::auth::Token;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::interface::log_event::LogEvent;
@@ -15,6 +16,7 @@ use crate::node::model::access::Lease;
 use crate::protocols::checked;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
+use crate::protocols::protection::AccessReport;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc;
@@ -53,6 +55,8 @@ pub(super) struct Registration {
     pub(super) origin: AgentOrigin,
     /// Why the tunnel stops serving, if its reason for closing does not show that.
     pub(super) close_cause: Option<Cause>,
+    /// The agent's latest access report, if it states that the endpoint is not published.
+    pub(super) unpublished_report: Option<Box<(AccessReport, Throttle)>>,
 }
 
 impl Registration {
@@ -86,6 +90,15 @@ impl Registration {
             Some(false) => {}
         }
         self.origin.is_declared
+    }
+
+    /// Returns the report to repeat after a call was refused for its mark. The agent never receives
+    /// that call, and learns of it only from the repetition (`spec/precedence.md`).
+    #[cold]
+    pub(super) fn report_to_repeat(&mut self, now: Instant) -> Option<&AccessReport> {
+        let (report, throttle) = self.unpublished_report.as_deref_mut()?;
+        throttle.admit(now, REPEAT_INTERVAL)?;
+        Some(report)
     }
 
     /// Refuses a TCP call that resumes a connection of another listener. Withdraws the offer of
@@ -170,5 +183,8 @@ impl ReportedState {
     }
 }
 
+/// The minimum time between two notices of refused clients, so that a scanner cannot fill the
+/// agent's screen.
+const REPEAT_INTERVAL: Duration = Duration::from_mins(1);
 /// The minimum time between two reports of an agent's state.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);

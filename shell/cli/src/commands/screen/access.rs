@@ -70,6 +70,8 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
 
 pub(super) const UNDECLARED_MESSAGE: &str = "add --public to admit anyone, or --private, \
     --basic-auth or --allow (in a file: access.public: true)";
+pub(super) const VISITOR_REFUSED_MESSAGE: &str =
+    "a visitor was refused, because the site is not published";
 const UDP_NEEDS_PORT_MESSAGE: &str = "this name needs a port (--public-port, pico port \
     add --udp, or the server's proxy.udp), and a rule with access: public if the server would require credentials";
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; for this one: ";

@@ -90,6 +90,7 @@ macro_rules! unformatted_log_events {
             | LogEvent::AccessChanged { .. }
             | LogEvent::LinkChanged { .. }
             | LogEvent::LinkExpired { .. }
+            | LogEvent::VisitorRefused { .. }
             | LogEvent::ServiceMismatch { .. }
     };
 }
@@ -307,9 +308,13 @@ impl Screen {
         role: ServiceRole,
     ) {
         let advice = log::mismatch::advice(mismatch, service, role);
+        self.show_advice(endpoint, service, mismatch.name(), &advice);
+    }
+
+    fn show_advice(&self, endpoint: &str, service: &str, code: &str, advice: &str) {
         self.show_hint(&format!("Hint       {endpoint} -> {service}: {advice}"));
         if let Self::Json = self {
-            log::print(&json::hint_event(endpoint, service, mismatch.name(), &advice));
+            log::print(&json::hint_event(endpoint, service, code, advice));
         }
     }
 
@@ -322,6 +327,9 @@ impl Screen {
             return self.show_private_link(endpoint.as_str(), service, url, link);
         } else if let LogEvent::LinkExpired { endpoint, service } = &event {
             return self.show_private_link_expired(endpoint.as_str(), service);
+        } else if let LogEvent::VisitorRefused { endpoint, service } = &event {
+            let advice = [access::VISITOR_REFUSED_MESSAGE, access::UNDECLARED_MESSAGE].join("; ");
+            return self.show_advice(endpoint.as_str(), service, "not_published", &advice);
         } else if let LogEvent::ServiceMismatch { endpoint, service, mismatch, role } = &event {
             return self.show_service_mismatch(endpoint.as_str(), service, *mismatch, *role);
         }

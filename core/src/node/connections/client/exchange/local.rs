@@ -63,7 +63,12 @@ impl Exchange {
             Refusal::Token(reason) => self.refuse_token(client, endpoint.as_ref(), reason),
             Refusal::Undeclared => {
                 self.set_refused_by(Refuser::with_key("security-level", "public"));
-                self.refuse_with_message(client, Reason::Forbidden, &UNDECLARED_MESSAGE);
+                let error: (_, &dyn Display) = (Reason::Forbidden, &UNDECLARED_MESSAGE);
+                if self.cancel_call(client, Reason::Forbidden)
+                    && !self.send_titled_page(client, error, UNDECLARED_TITLE, "")
+                {
+                    self.send_error(client, error, None);
+                }
             }
             Refusal::ByList(violation) => {
                 let Violation { rule, key, rejection: (reason, hint) } = *violation;
@@ -198,16 +203,25 @@ impl Exchange {
         (reason, why): (Reason, &dyn Display),
         hint: Option<(&'static str, String)>,
     ) {
-        let Some(call) = &mut self.request.call else { return };
+        if self.cancel_call(client, reason) {
+            self.send_error(client, (reason, why), hint);
+        }
+    }
+
+    /// Cancels the call, and aborts its response if that has started. Returns whether the client
+    /// can still receive an error response.
+    fn cancel_call(&mut self, client: &mut Client, reason: Reason) -> bool {
+        let Some(call) = &mut self.request.call else { return false };
         if matches!(reason, Reason::HeadTooLarge | Reason::TargetTooLong) {
             client.actions.push_back(Action::LimitReached(ResourceLimit::RequestHead, None));
         }
         call.cancel(Reason::Canceled, &mut client.call_actions);
-        if call.response_progress() > ResponseProgress::Interim {
+        let has_started = call.response_progress() > ResponseProgress::Interim;
+        if has_started {
             let cut = StreamEvent::Reset(Reset { reason, started: true });
-            return client.call_actions.push_back(call::Action::ToCaller(cut));
+            client.call_actions.push_back(call::Action::ToCaller(cut));
         }
-        self.send_error(client, (reason, why), hint);
+        !has_started
     }
 
     /// Sends a response that the node generated itself: an error, or the response to a request that
@@ -341,7 +355,9 @@ fn describe_rule(rule: &EndpointPattern, key: &'static str) -> Refuser {
     Refuser::with_key(&format!("rule {}", rule.as_str()), key)
 }
 
-const UNDECLARED_MESSAGE: &str = "this endpoint is not public";
+const UNDECLARED_TITLE: &str = "This site is not published";
+const UNDECLARED_MESSAGE: &str = "this endpoint is not public; its owner can add --public to admit \
+    anyone, or --private, --basic-auth or --allow to admit some visitors";
 const TCP_TOKEN_MESSAGE: &str = "on this server, a TCP endpoint requires a token that covers it, \
     unless its rule has access: public";
 

@@ -55,6 +55,11 @@ impl AgentConnection {
             if let StreamEvent::Request { head, end } = &mut event
                 && !registration.admit_mark(&mut head.fields)
             {
+                if let Some(report) = registration.report_to_repeat(now)
+                    && let Stage::Open(tunnel) = &mut self.stage
+                {
+                    tunnel.send_access_report(report);
+                }
                 let events = refuse_unchecked_call(*end);
                 return self.actions.extend(events.map(|event| Action::ToCaller(call, event)));
             }

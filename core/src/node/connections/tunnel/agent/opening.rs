@@ -169,6 +169,7 @@ impl AgentConnection {
             replacement_token: None,
             origin,
             close_cause: None,
+            unpublished_report: None,
         }));
     }
 
