@@ -161,6 +161,7 @@ pub mod rules {
         AccessMode, AgentKey, Effect, InvalidRule, KEYS, Key, RuleKeys,
     };
     pub use crate::access::endpoints::networks::{NOBODY, NetworkSet};
+    pub use crate::access::endpoints::public_paths::RestrictedPaths;
     pub use crate::access::endpoints::rule::Inheritance;
     pub use crate::access::endpoints::sanitize::{clean, clean_user};
     pub use crate::access::endpoints::summary::describe_audience;

@@ -161,7 +161,7 @@ pub enum Restriction {
     Link,
     /// Some networks are denied.
     Denylist,
-    /// The credentials that another restriction requires are not needed for some paths.
+    /// Some paths need neither the credentials nor the networks of the other restrictions.
     PublicPaths,
     /// The endpoint is neither public nor protected, or only its other agents ask for its port.
     Undeclared,
@@ -203,6 +203,27 @@ impl Restriction {
     /// Returns whether an HTTP listener with this restriction counts as protected.
     pub const fn is_credential(self) -> bool {
         matches!(self, Self::Password | Self::Login | Self::Link)
+    }
+
+    /// Returns whether the restriction admits only some clients, instead of refusing some.
+    pub(crate) const fn is_gate(self) -> bool {
+        match self {
+            Self::Private
+            | Self::Token
+            | Self::Password
+            | Self::Certificate
+            | Self::Networks
+            | Self::Login
+            | Self::Link
+            | Self::Undeclared
+            | Self::Local => true,
+            Self::Blocked | Self::Requests | Self::Denylist | Self::PublicPaths => false,
+        }
+    }
+
+    /// Returns whether these restrictions of a node or an agent leave no path public.
+    pub(crate) fn cover_all_paths(all: &[Self]) -> bool {
+        all.iter().any(|kind| kind.is_gate()) && !all.contains(&Self::PublicPaths)
     }
 
     /// Returns the name used in JSON output.

@@ -143,6 +143,7 @@ impl Change {
         let names_visitor = |rule: &Rule| {
             rule.password.is_some() && rule.password == visit.password
                 || rule.allowed == Some(visit.client)
+                || rule.is_open_to(visit)
         };
         match self {
             Self::Rule(pattern, Some(rule)) | Self::Exception(pattern, rule) => {
@@ -179,6 +180,7 @@ impl Change {
                 policy.tenants.remove(&Tenant::Dev);
                 if let Some(rule) = policy.managed_rules.get_mut(Site::Notes.endpoint()) {
                     rule.password = Some(NOBODY);
+                    rule.opens_api = false;
                 }
             }
             Self::DeleteTenant(tenant) => {

@@ -197,7 +197,10 @@ impl Policy {
 
     fn credentials(&self, site: Site, visit: &Visit) -> Credentials {
         let rules = self.server_rules(site);
+        let exempting = rules.iter().find(|(_, rule)| rule.password.is_some() || rule.opens_api);
+        let is_exempt = exempting.is_some_and(|(_, rule)| rule.is_open_to(visit));
         let password = rules.iter().find_map(|(_, rule)| rule.password);
+        let password = password.filter(|password| !is_exempt || *password == NOBODY);
         let is_checked = password.is_some() || rules.iter().any(|(_, rule)| rule.allowed.is_some());
         let is_closed_by_default = visit.kind == VisitKind::Connect && password.is_none();
         Credentials {
@@ -253,7 +256,8 @@ impl Policy {
         match self.managed_rules.get(pattern) {
             Some(old) if old.inherits || old == new => old.inherits,
             Some(old) if !new.is_ban() => {
-                old.is_ban() || self.has_final_file_rule(pattern) && old.password.is_none()
+                old.is_ban()
+                    || self.has_final_file_rule(pattern) && old.password.is_none() && !old.opens_api
             }
             Some(_) | None => true,
         }

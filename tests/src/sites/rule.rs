@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 /// A rule in the endpoints file, in the management API or at an agent.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the keys are independent")]
 pub struct Rule {
     /// The only `user:password` that the rule admits.
     pub password: Option<&'static str>,
@@ -18,6 +19,8 @@ pub struct Rule {
     pub hides_admin: bool,
     /// The index of the only client on the allowlist.
     pub allowed: Option<usize>,
+    /// Whether `/api/*` is exempt from the allowlist and from passwords.
+    pub opens_api: bool,
     /// The index of the client on the denylist.
     pub denied: Option<usize>,
     /// Whether the rule has `inherit: true`.
@@ -32,6 +35,7 @@ impl Rule {
             is_read_only: false,
             hides_admin: false,
             allowed: None,
+            opens_api: false,
             denied: None,
             inherits: false,
         }
@@ -45,7 +49,10 @@ impl Rule {
                 0 | 1 => rule.password = Some(*rng.pick(&PASSWORDS)),
                 2 => rule.is_read_only = true,
                 3 => rule.hides_admin = true,
-                4 => rule.allowed = Some(rng.index(clients)),
+                4 => {
+                    rule.allowed = Some(rng.index(clients));
+                    rule.opens_api = rng.chance(1, 2);
+                }
                 _ => rule.denied = Some(rng.index(clients)),
             }
         }
@@ -62,11 +69,16 @@ impl Rule {
         !self.inherits && !self.is_ban()
     }
 
+    /// Returns whether a visit is for one of the rule's `open-paths`.
+    pub(super) fn is_open_to(&self, visit: &Visit) -> bool {
+        self.opens_api && visit.kind.is_http() && visit.path.starts_with("/api/")
+    }
+
     /// Returns whether the rule's networks, methods and paths allow a visit.
     pub(super) fn allows(&self, visit: &Visit) -> bool {
         let is_http = visit.kind.is_http();
         self.denied != Some(visit.client)
-            && self.allowed.is_none_or(|client| client == visit.client)
+            && self.allowed.is_none_or(|client| client == visit.client || self.is_open_to(visit))
             && (!self.is_read_only || is_http && visit.method == "GET")
             && (!self.hides_admin || is_http && visit.path != "/admin")
     }
@@ -85,6 +97,9 @@ impl Rule {
         }
         if let Some(client) = self.allowed {
             keys["networks"] = json!([address_of(client).to_string()]);
+        }
+        if self.opens_api {
+            keys["open-paths"] = json!(["/api/*"]);
         }
         if let Some(client) = self.denied {
             keys["deny-networks"] = json!([address_of(client).to_string()]);

@@ -135,23 +135,33 @@ impl<'a> Audience<'a> {
         Restriction::ALL.iter().copied().filter(applies).collect()
     }
 
-    /// Returns whether some paths are exempt from the server's credentials or, if it requires none,
-    /// from its allowlists or its default refusal.
+    /// Returns the first condition that keeps the shortest path of a pattern from being public.
+    pub(super) fn gate_at(&self, path: &PathPattern) -> Option<&Condition<'a>> {
+        let head = path.sample_request();
+        self.conditions.iter().find(|condition| {
+            if let Requirement::Paths(allowed) = condition.requirement {
+                return !paths::any_matches(allowed, &head);
+            }
+            condition.is_gate() && condition.scope.includes(&head)
+        })
+    }
+
+    /// Returns whether the server admits only some clients, except on a path that admits anyone.
     fn has_public_paths(&self) -> bool {
-        let mut credentials = self.conditions.iter().filter(|one| one.is_rule_credential());
-        // Each of these conditions covers the paths that the previous one leaves out.
-        if let Some(last) = credentials.clone().next_back() {
-            return last.scope.only.is_some()
-                || credentials.any(|condition| !condition.scope.public_paths.is_empty());
+        let mut gates = self.conditions.iter().filter(|condition| condition.is_gate()).peekable();
+        if gates.peek().is_none() || gates.any(|gate| gate.scope.covers_all_paths()) {
+            return false;
         }
-        let mut others = self.conditions.iter().filter(|condition| {
-            matches!(
-                condition.requirement,
-                Requirement::Networks(_) | Requirement::Undeclared | Requirement::Local
-            )
+        // Patterns are nested or disjoint, so a path that several lists share is in one of them.
+        let listed = self.conditions.iter().flat_map(|condition| {
+            if let Requirement::Paths(allowed) = condition.requirement {
+                allowed
+            } else {
+                condition.scope.public_paths
+            }
         });
-        others.clone().next().is_some()
-            && others.all(|one| one.scope.only.is_some() || !one.scope.public_paths.is_empty())
+        let unlisted = PathPattern::parse(UNLISTED_PATH);
+        unlisted.iter().chain(listed).any(|path| self.gate_at(path).is_none())
     }
 
     /// Describes the audience in a few words, such as `password + some networks`.
@@ -198,6 +208,10 @@ impl<'a> Audience<'a> {
 impl Condition<'_> {
     const fn is_refusal(&self) -> bool {
         matches!(self.requirement, Requirement::Impossible(_) | Requirement::Undeclared)
+    }
+
+    fn is_gate(&self) -> bool {
+        self.requirement.restriction().is_some_and(Restriction::is_gate)
     }
 
     /// Returns whether this is a token, password or login that the server checks.
@@ -376,6 +390,8 @@ pub(crate) fn is_allowlist(networks: &[IpNet]) -> bool {
     !networks.is_empty() && networks.iter().all(|network| network.prefix_len() > 0)
 }
 
+/// Stands for the paths that no list names, such as most of those outside of `protected-paths`.
+const UNLISTED_PATH: &str = "/any-other-path";
 /// The length from which the comparison with a denylist is remembered.
 const LONG_LIST: usize = 64;
 

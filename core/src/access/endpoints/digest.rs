@@ -75,6 +75,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         endpoint,
         authentication,
         public_paths,
+        open_paths,
         protected_paths,
         cors_preflight,
         shared_cache,
@@ -112,6 +113,10 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         let paths: BTreeSet<_> =
             protected_paths.patterns().iter().map(PathPattern::parts).collect();
         sum = digest(&json!([sum, "protected-paths", paths]));
+    }
+    if !open_paths.is_empty() {
+        let paths: BTreeSet<_> = open_paths.iter().map(PathPattern::parts).collect();
+        sum = digest(&json!([sum, "open-paths", paths]));
     }
     if *shared_cache {
         sum = digest(&json!([sum, "shared-cache"]));

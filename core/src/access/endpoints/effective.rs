@@ -47,6 +47,8 @@ enum Omitted {
     Access,
     /// The credentials and the allowlist, for a path outside of `protected-paths`.
     Protection,
+    /// The allowlist, for one of the `open-paths`.
+    Allowlist,
 }
 
 /// How a rule takes part in an [`EffectiveRule`].
@@ -98,13 +100,21 @@ impl<'a> EffectiveRule<'a> {
         self.adopt_grants(last);
     }
 
-    /// Returns the rules for the path of an HTTP request, given each rule's `protected-paths`.
+    /// Returns the rules for the path of an HTTP request, given each rule's `protected-paths` and
+    /// `open-paths`.
     #[inline]
     pub(crate) fn for_path(self, head: &RequestHead) -> Self {
-        if !self.layers().any(|layer| layer.rule.protected_paths.is_partial()) {
+        if !self.layers().any(|layer| layer.depends_on_path()) {
             return self;
         }
-        self.without_protection(|layer| layer.rule.protected_paths.excludes(head))
+        self.omit(|layer| {
+            if layer.rule.protected_paths.excludes(head) {
+                Some(Omitted::Protection)
+            } else {
+                let has_networks = !layer.rule.networks.is_empty();
+                (has_networks && layer.rule.has_open_path(head)).then_some(Omitted::Allowlist)
+            }
+        })
     }
 
     fn without_protection(&self, applies: impl Fn(&Layer<'a>) -> bool) -> Self {
@@ -207,9 +217,9 @@ impl<'a> EffectiveRule<'a> {
         self.credentials.is_some_and(Layer::states_access)
     }
 
-    /// Iterates over the rules whose credentials do not apply to the path of this request.
+    /// Iterates over the rules whose credentials or allowlist do not apply to the path of this request.
     pub(crate) fn rules_for_other_paths(&self) -> impl Iterator<Item = &'a Rule> {
-        let layers = self.applied_layers().filter(|layer| layer.omitted == Omitted::Protection);
+        let layers = self.applied_layers().filter(|layer| !layer.applies_allowlist());
         layers.map(|layer| layer.rule)
     }
 
@@ -350,7 +360,7 @@ impl<'a> EffectiveRule<'a> {
         } else if !self.allows_any_method() && !exempts_preflights {
             refuse("the rules have no allowed method in common");
         }
-        let is_partial = |layer: &Layer<'a>| is_http && layer.rule.protected_paths.is_partial();
+        let is_partial = |layer: &Layer<'a>| is_http && layer.depends_on_path();
         if self.layers().any(|layer| layer.rule.deny_networks.iter().any(NetworkSet::is_everything))
         {
             refuse("a denylist blocks all addresses; its file may not have loaded");
@@ -487,13 +497,16 @@ impl<'a> EffectiveRule<'a> {
 
     /// Returns a key of the managed `rule` that has no effect, because the file decides instead.
     pub(super) fn overridden_key(&self, rule: &Rule) -> Option<&'static str> {
+        let file_decides_exemptions = self.exemptions.is_some_and(Layer::is_from_file);
         if rule.states_access()
             && self.credentials.is_none_or(Layer::is_from_file)
             && rule.authentication != *self.authentication()
         {
             Some(rule.credentials_key())
-        } else if rule.has_exemptions() && self.exemptions.is_some_and(Layer::is_from_file) {
-            Some(if rule.public_paths.is_empty() { "cors-preflight" } else { "public-paths" })
+        } else if file_decides_exemptions && rule.only_public_paths().next().is_some() {
+            Some("public-paths")
+        } else if file_decides_exemptions && rule.cors_preflight {
+            Some("cors-preflight")
         } else {
             (rule.passthrough && !self.passthrough).then_some("passthrough")
         }
@@ -524,21 +537,27 @@ impl<'a> Layer<'a> {
     fn states_access(self) -> bool {
         self.rule.states_access()
             && match self.omitted {
-                Omitted::Nothing => true,
+                Omitted::Nothing | Omitted::Allowlist => true,
                 Omitted::Credentials | Omitted::Protection => !self.has_own_credentials(),
                 Omitted::Access => false,
             }
     }
 
     fn applies_allowlist(self) -> bool {
-        self.role != Role::Replaced && self.omitted != Omitted::Protection
+        self.role != Role::Replaced
+            && !matches!(self.omitted, Omitted::Protection | Omitted::Allowlist)
+    }
+
+    /// Returns whether a part of the rule is omitted for some paths.
+    const fn depends_on_path(self) -> bool {
+        self.rule.protected_paths.is_partial() || !self.rule.open_paths.is_empty()
     }
 
     /// A managed rule without users stands for one that could not be decoded or merged. Its
     /// restrictions are unknown, so no other rule may admit anybody in its place.
     fn is_closed(self) -> bool {
         !self.is_from_file()
-            && self.omitted == Omitted::Nothing
+            && matches!(self.omitted, Omitted::Nothing | Omitted::Allowlist)
             && matches!(&self.rule.authentication, Authentication::Basic(users) if users.is_empty())
     }
 
@@ -562,7 +581,8 @@ impl<'a> Layer<'a> {
         if !networks.is_empty() {
             let only = Some(protected_paths).filter(|only| is_http && only.is_partial());
             let requirement = Requirement::Networks(networks);
-            let scope = Scope { only, ..Scope::default() };
+            let public_paths = if is_http { self.rule.open_paths.as_slice() } else { &[] };
+            let scope = Scope { only, public_paths, ..Scope::default() };
             audience.conditions.push(Condition { requirement, scope, source });
         }
         if !methods.is_empty() {

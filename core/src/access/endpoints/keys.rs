@@ -35,6 +35,8 @@ pub struct RuleKeys {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     public_paths: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    open_paths: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     protected_paths: Vec<String>,
     #[serde(skip_serializing_if = "Not::not")]
     cors_preflight: bool,
@@ -198,6 +200,16 @@ pub const KEYS: &[Key] = &[
         field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.public_paths),
     },
     Key {
+        name: "open-paths",
+        help: "Like public-paths, but also allow addresses outside of networks",
+        since_version: [0, 2, 0],
+        agent: Some(AgentKey {
+            effect: Effect::ExemptsRequests,
+            help: "Require no password, login, link or allowed network for these paths",
+        }),
+        field: Field::List(&values::PATH_SYNTAX, |keys| &mut keys.open_paths),
+    },
+    Key {
         name: "protected-paths",
         help: "Require the password, login or allowlist only for these paths, such as '/admin/*'",
         since_version: [0, 1, 6],
@@ -249,6 +261,7 @@ impl RuleKeys {
         self.users.clear();
         self.allow.clear();
         self.public_paths.clear();
+        self.open_paths.clear();
         self.protected_paths.clear();
         self.cors_preflight = false;
         self.passthrough = false;
@@ -305,6 +318,7 @@ impl RuleKeys {
             users,
             allow,
             public_paths,
+            open_paths,
             protected_paths,
             cors_preflight,
             shared_cache,
@@ -318,10 +332,13 @@ impl RuleKeys {
         } = self;
         let denied = parse_each("deny-networks", deny_networks, values::parse_network)?;
         let protected = parse_each("protected-paths", protected_paths, values::parse_path_pattern)?;
+        let public = parse_each("public-paths", public_paths, values::parse_path_pattern)?;
+        let open = parse_each("open-paths", open_paths, values::parse_path_pattern)?;
         let rule = Rule {
             endpoint,
             authentication: authentication(*access, users, allow)?,
-            public_paths: parse_each("public-paths", public_paths, values::parse_path_pattern)?,
+            public_paths: [public, open.clone()].concat(),
+            open_paths: open,
             protected_paths: ProtectedPaths::new(protected),
             cors_preflight: *cors_preflight,
             shared_cache: *shared_cache,
@@ -338,11 +355,12 @@ impl RuleKeys {
             http_only: false,
             passthrough: *passthrough,
         };
+        let depends_on_path = rule.protected_paths.is_partial() || !rule.open_paths.is_empty();
         if *access == Some(AccessMode::Token) && !requires_tokens {
             Err(invalid("access", NO_TOKENS_MESSAGE))
         } else if rule.passthrough && rule.authentication.is_required(requires_tokens) {
             Err(invalid("passthrough", PASSTHROUGH_CREDENTIALS_MESSAGE))
-        } else if rule.passthrough && (rule.needs_http() || rule.protected_paths.is_partial()) {
+        } else if rule.passthrough && (rule.needs_http() || depends_on_path) {
             Err(invalid("passthrough", PASSTHROUGH_REQUESTS_MESSAGE))
         } else if rule.protected_paths.is_partial()
             && !(rule.authentication.is_required(false) || rule.has_allowlist())
@@ -373,6 +391,7 @@ impl RuleKeys {
         self.access.is_some() && other.access.is_some()
             || self.access == other.access
                 && self.public_paths == other.public_paths
+                && self.open_paths == other.open_paths
                 && self.cors_preflight == other.cors_preflight
     }
 
@@ -397,6 +416,7 @@ impl RuleKeys {
             users: credentials.users.clone(),
             allow: credentials.allow.clone(),
             public_paths: list(|keys| &keys.public_paths),
+            open_paths: list(|keys| &keys.open_paths),
             protected_paths,
             cors_preflight: self.cors_preflight || previous.cors_preflight,
             methods: list(|keys| &keys.methods),
@@ -431,6 +451,7 @@ impl RuleKeys {
             (Some(Basic | Login), _) | (_, Some(Basic | Login)) => return None,
         };
         let public_paths = self.public_paths.into_iter();
+        let open_paths = self.open_paths.into_iter();
         let denied: BTreeSet<_> =
             self.deny_networks.into_iter().chain(other.deny_networks).collect();
         Some(Self {
@@ -438,6 +459,7 @@ impl RuleKeys {
             users,
             allow,
             public_paths: public_paths.filter(|path| other.public_paths.contains(path)).collect(),
+            open_paths: open_paths.filter(|path| other.open_paths.contains(path)).collect(),
             protected_paths: self.protected_paths,
             cors_preflight: self.cors_preflight && other.cors_preflight,
             shared_cache: self.shared_cache && other.shared_cache,

@@ -14,6 +14,7 @@ mod paths;
 pub(crate) mod prefix;
 pub(crate) mod preflight;
 pub(crate) mod protected_paths;
+pub(crate) mod public_paths;
 pub(crate) mod rule;
 pub(crate) mod rules;
 pub(crate) mod sanitize;

@@ -2,7 +2,7 @@
 //! a rule (`spec/access.md`).
 
 use crate::basics::prelude::*;
-use crate::protocols::head::RequestHead;
+use crate::protocols::head::{Fields, RequestHead};
 use http::Method;
 
 /// A pattern that matches an exact path or, if it ends with `*`, a path prefix.
@@ -26,6 +26,11 @@ impl PathPattern {
     /// Returns the pattern as text, in its normalized form.
     pub(crate) fn to_text(&self) -> String {
         String::from_utf8_lossy(&self.prefix).into_owned() + if self.is_exact { "" } else { "*" }
+    }
+
+    /// Returns a request for the shortest path that the pattern matches.
+    pub(super) fn sample_request(&self) -> RequestHead {
+        RequestHead::new(Method::GET, &self.prefix, Fields::new())
     }
 
     /// Returns the normalized path, and whether it must match exactly.

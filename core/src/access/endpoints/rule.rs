@@ -29,6 +29,9 @@ pub struct Rule {
     pub authentication: Authentication,
     /// The paths that need no credentials.
     pub public_paths: Vec<PathPattern>,
+    /// Those of the `public_paths` to which `networks` does not apply either.
+    #[doc(hidden)]
+    pub open_paths: Vec<PathPattern>,
     /// The paths to which `authentication` and `networks` are limited.
     #[doc(hidden)]
     pub protected_paths: ProtectedPaths,
@@ -103,6 +106,7 @@ impl Rule {
             endpoint,
             authentication,
             public_paths: Vec::new(),
+            open_paths: Vec::new(),
             protected_paths: ProtectedPaths::default(),
             cors_preflight: false,
             methods: Vec::new(),
@@ -198,6 +202,16 @@ impl Rule {
     /// Returns whether the path of a request needs no credentials.
     pub(crate) fn has_public_path(&self, head: &RequestHead) -> bool {
         !self.public_paths.is_empty() && paths::any_matches(&self.public_paths, head)
+    }
+
+    /// Returns whether the path of a request is exempt from `networks`.
+    pub(crate) fn has_open_path(&self, head: &RequestHead) -> bool {
+        !self.open_paths.is_empty() && paths::any_matches(&self.open_paths, head)
+    }
+
+    /// Iterates over the paths that only the key `public-paths` lists.
+    pub(super) fn only_public_paths(&self) -> impl Iterator<Item = &PathPattern> {
+        self.public_paths.iter().filter(|path| !self.open_paths.contains(path))
     }
 
     /// Removes an `Authorization` header that can hold one of the rule's passwords. Clients also

@@ -3,6 +3,7 @@
 use super::effective::Role;
 use super::index::{AffixMap, PatternIndex};
 use super::networks::NetworkSet;
+use super::public_paths::RestrictedPaths;
 use super::rule::{Authentication, Inheritance};
 use super::{EffectiveRule, Rule};
 use crate::access::login::AllowList;
@@ -331,6 +332,13 @@ impl Rules {
                  repeat the keys that you need or, for an HTTP endpoint, set inherit"
             )
         })
+    }
+
+    /// Describes the keys of `rule` whose paths are not public.
+    #[doc(hidden)]
+    pub fn restricted_paths(&self, rule: &Rule) -> Vec<RestrictedPaths> {
+        let all = self.combine(rule.endpoint.as_str());
+        all.map(|all| RestrictedPaths::find(rule, &all, self.requires_tokens)).unwrap_or_default()
     }
 
     /// Describes the inherited exemptions that those of `rule` replace, if there are any.

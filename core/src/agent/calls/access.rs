@@ -100,14 +100,15 @@ pub(super) fn admit(
     let presented = rule.private_link().map(|link| (link, link::take_secrets(link, head)));
     let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
     let is_unprotected = rule.protected_paths.excludes(head) && !is_tcp();
+    let skips_allowlist = is_unprotected || rule.has_open_path(head) && !is_tcp();
     let client = client_ip(&head.fields);
-    if !is_unprotected || rule.denies_address(client) {
+    if !skips_allowlist || rule.denies_address(client) {
         rule.check_client_address(client)?;
     }
-    if !is_unprotected && !rule.allows_forwarded(&ForwardedAddresses::from_node(&head.fields)) {
+    if !skips_allowlist && !rule.allows_forwarded(&ForwardedAddresses::from_node(&head.fields)) {
         return Err((Reason::Forbidden, None).into());
     }
-    let is_public = is_unprotected || rule.has_public_path(head) && !is_tcp();
+    let is_public = skips_allowlist || rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
     if let Some((link, PresentedSecret::Key(has_key))) = presented {
         return Err(link::exchange_key_for_cookie(link, has_key, &head.fields, now));

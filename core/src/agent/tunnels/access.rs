@@ -1,6 +1,6 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
-use crate::access::endpoints::PathPattern;
+use crate::access::endpoints::{PathPattern, Rule};
 use crate::access::private_link::PrivateLink;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
@@ -59,9 +59,8 @@ impl AccessView {
         let link = listener.private_link().map(|link| {
             Box::new(LinkReport { link: link.clone(), reported_url: None, url_deadline: None })
         });
-        let guarded =
-            listener.access_rule.iter().filter(|rule| rule.authentication.is_required(false));
-        let public_paths = guarded.flat_map(|rule| &rule.public_paths).map(PathPattern::to_text);
+        let public_paths = listener.access_rule.iter().flat_map(|rule| unprotected_paths(rule));
+        let public_paths = public_paths.map(PathPattern::to_text);
         let protected_paths =
             listener.access_rule.iter().flat_map(|rule| rule.protected_paths.patterns());
         Self {
@@ -147,11 +146,14 @@ impl AccessView {
         if self.superseded || !complete && tunnels.clone().all(|tunnel| tunnel.sends_reports) {
             return None;
         }
+        let covers_all = |report: &AccessReport| Restriction::cover_all_paths(&report.restrictions);
+        let protects_all_paths =
+            covers_all(&self.own_report()) || complete && reports.iter().copied().all(covers_all);
         // A client can choose its node, so a restriction counts only if all nodes have it.
         let applies = |one: &Restriction| {
             // For the same reason, an exemption counts if any node has it.
             if *one == Restriction::PublicPaths {
-                return reports.iter().any(|report| report.restrictions.contains(one));
+                return !protects_all_paths && reports.iter().any(|report| report.has(*one));
             }
             self.local_restrictions.contains(one)
                 || complete && reports.iter().all(|report| report.restrictions.contains(one))
@@ -184,7 +186,8 @@ impl AccessView {
             takes_over: standby
                 && !self.is_displaced
                 && reports.iter().any(|report| report.standby),
-            public_paths: self.public_paths.clone(),
+            protects_all_paths,
+            public_paths: if protects_all_paths { Vec::new() } else { self.public_paths.clone() },
             protected_paths: self.protected_paths.clone(),
         };
         (self.last_reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
@@ -233,6 +236,17 @@ impl AccessView {
             (false, true) => Protection::Filtered,
             (false, false) => Protection::Unspecified,
         }
+    }
+}
+
+/// Returns the listed paths that are exempt from both the credentials and the allowlist of `rule`.
+fn unprotected_paths(rule: &Rule) -> &[PathPattern] {
+    if rule.has_allowlist() {
+        &rule.open_paths
+    } else if rule.authentication.is_required(false) {
+        &rule.public_paths
+    } else {
+        &[]
     }
 }
 

@@ -80,7 +80,9 @@ pub struct ListenerAccess {
     pub shared: bool,
     /// Whether the listener gets no calls, because another agent requires credentials.
     pub standby: bool,
-    /// The paths for which the agent does not require its password, login or link.
+    /// Whether the agent or the server protects every path, whatever the other one exempts.
+    pub protects_all_paths: bool,
+    /// The paths that the agent exempts from its protection, unless the server protects all paths.
     pub public_paths: Vec<String>,
     /// The paths to which the agent's own credentials and allowlist are limited, if any.
     pub protected_paths: Vec<String>,

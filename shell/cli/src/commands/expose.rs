@@ -160,8 +160,12 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
             "Require a browser login, such as '*@example.com' or group:NAME",
         )
         .action(ArgAction::Append),
-        option(PUBLIC_PATHS_ARG, "PATH,...", "Do not protect these paths, as in '/hooks/*'")
+        option(PUBLIC_PATHS_ARG, "PATH,...", "Require no credentials for paths, as in '/hooks/*'")
             .alias("public-path")
+            .action(ArgAction::Append),
+        option(OPEN_PATHS_ARG, "PATH,...", "Like --public-paths, and also from any network")
+            .alias("open-path")
+            .hide_short_help(true)
             .action(ArgAction::Append),
         option(PROTECTED_PATHS_ARG, "PATH,...", "Protect only these paths, as in '/admin/*'")
             .alias("protected-path")
@@ -189,9 +193,14 @@ fn apply_access_flags(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Re
     if matches!(matches.try_get_one::<bool>(PUBLIC_ARG), Ok(Some(true))) {
         agent.set_access(PUBLIC_ARG, ["true"].into_iter()).map_err(Refusal)?;
     }
-    for key in
-        [ALLOW_ARG, PUBLIC_PATHS_ARG, PROTECTED_PATHS_ARG, LINK_LIFETIME_ARG, CORS_PREFLIGHT_ARG]
-    {
+    for key in [
+        ALLOW_ARG,
+        PUBLIC_PATHS_ARG,
+        OPEN_PATHS_ARG,
+        PROTECTED_PATHS_ARG,
+        LINK_LIFETIME_ARG,
+        CORS_PREFLIGHT_ARG,
+    ] {
         if let Ok(Some(values)) = matches.try_get_many::<String>(key) {
             let set = agent.set_access(key, values.map(String::as_str));
             set.map_err(|why| Refusal(format!("--{key}: {why}")))?;
@@ -226,6 +235,7 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
         ROUTE_ARG | SPA_ARG if has(PRIVATE_ARG) => Some("--route and --spa apply only to HTTP"),
         CORS_PREFLIGHT_ARG if has(PRIVATE_ARG) => Some("--cors-preflight applies only to HTTP"),
         PUBLIC_PATHS_ARG if has(PRIVATE_ARG) => Some("--public-paths applies only to HTTP"),
+        OPEN_PATHS_ARG if has(PRIVATE_ARG) => Some("--open-paths applies only to HTTP"),
         PROTECTED_PATHS_ARG if has(PRIVATE_ARG) => Some("--protected-paths applies only to HTTP"),
         PUBLIC_ARG if command.get_name() == START_COMMAND => {
             Some("set access.public: true for each listener in the file that anyone may use")
@@ -414,6 +424,7 @@ const ENDPOINT_ARG: &str = "endpoint";
 const JSON_ARG: &str = "json";
 const LINK_LIFETIME_ARG: &str = "link-lifetime";
 const PRIVATE_ARG: &str = "private";
+const OPEN_PATHS_ARG: &str = "open-paths";
 const PROTECTED_PATHS_ARG: &str = "protected-paths";
 const PUBLIC_ARG: &str = "public";
 const PUBLIC_PATHS_ARG: &str = "public-paths";

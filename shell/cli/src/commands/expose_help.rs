@@ -48,6 +48,7 @@ const HTTP_DUPLICATES: &[&str] = &[
     "service.access.allow",
     "service.access.cors-preflight",
     "service.access.link-lifetime",
+    "service.access.open-paths",
     "service.access.private",
     "service.access.public-paths",
 ];

@@ -83,11 +83,23 @@ impl EndpointsFile {
         let may_have_gaps =
             |rule: &&Rule| !is_exception(rule) && rule.inheritance != Inheritance::Implied;
         let gaps = rules.file().filter(may_have_gaps).filter_map(|rule| rules.gaps(rule));
+        let paths = rules.file().flat_map(|rule| {
+            let all = rules.restricted_paths(rule).into_iter();
+            all.map(|paths| format!("{}: {}", rule.endpoint.as_str(), paths.message))
+        });
         let lists = parsed.network_files.iter().filter(|(_, list)| list.networks.has_loaded());
         let empty = lists.filter(|(_, list)| list.networks.get().is_empty());
         let empty = empty.map(|((purpose, path), _)| empty_list_warning(*purpose, path));
         let closed = self.unloaded_files().into_iter().map(|why| closed_warning(&why));
-        parsed.warnings.iter().cloned().chain(gaps).chain(empty).chain(closed).collect()
+        parsed
+            .warnings
+            .iter()
+            .cloned()
+            .chain(gaps)
+            .chain(paths)
+            .chain(empty)
+            .chain(closed)
+            .collect()
     }
 
     /// Returns the errors of the network files and users files that have not loaded since the start.

@@ -18,6 +18,7 @@ pub(super) mod inherit;
 mod link_handshake;
 mod login;
 mod managed_rules;
+mod open_paths;
 mod outages;
 mod protected_paths;
 mod read_buffers;

@@ -238,6 +238,9 @@ fn to_api(
     let override_warning = rules.describe_override(key);
     let overridden = override_warning.is_some();
     common.warnings.add("rule_overridden", override_warning);
+    for paths in active.iter().flat_map(|rule| rules.restricted_paths(rule)) {
+        common.warnings.add(paths.code, [paths.message]);
+    }
     common
         .warnings
         .add("rule_gap", active.filter(|_| !overridden).and_then(|rule| rules.gaps(&rule)));

@@ -43,16 +43,11 @@ impl<'a> EffectiveAccess<'a> {
         agents: AgentRestrictions,
     ) -> (Vec<Text>, String) {
         let is_protected = !is_partly_open && !self.has_open_agent(key);
-        // A path is public only if neither the server nor the agent requires credentials for it.
-        let needs_credentials =
-            |kind: &Restriction| kind.is_credential() || *kind == Restriction::Token;
-        let server_is_protected = restrictions.iter().any(needs_credentials);
-        let by_server = restrictions.contains(&Restriction::PublicPaths);
-        let by_agent = agents.any_has(Restriction::PublicPaths);
-        let has_public_paths = if server_is_protected || is_protected {
-            (!server_is_protected || by_server) && (!is_protected || by_agent)
+        // A path is public only if neither the server nor the agent protects it.
+        let has_public_paths = if is_protected || agents.all_have(Restriction::Networks) {
+            agents.any_has(Restriction::PublicPaths) && !Restriction::cover_all_paths(&restrictions)
         } else {
-            by_server || by_agent && agents.all_have(Restriction::Networks)
+            restrictions.contains(&Restriction::PublicPaths)
         };
         restrictions.retain(|kind| *kind != Restriction::PublicPaths);
         // The order of the lists does not depend on who enforces them.

@@ -204,6 +204,15 @@ fn read_users(file: &str) -> Result<Vec<String>, String> {
 #[derive(Default, Deserialize)]
 struct Rule(Map<String, Value>);
 
+impl Rule {
+    /// Returns whether the server reports that the paths of `key` are not public.
+    fn is_restricted(&self, key: &str) -> bool {
+        let code = key.replace('-', "_") + "_restricted";
+        let codes = self.0.get("warning_codes").and_then(Value::as_array);
+        codes.is_some_and(|all| all.contains(&code.into()))
+    }
+}
+
 impl Row for Rule {
     const ITEMS_FIELD: &str = "rules";
     const COLUMNS: &[&str] =
@@ -225,6 +234,9 @@ impl Row for Rule {
             _ if ["networks", "methods", "paths"].contains(key) => vec!["all"],
             _ => Vec::new(),
         };
+        let public = ["public-paths", "open-paths", "cors-preflight"].into_iter();
+        let public: Vec<_> = public.filter(|key| !self.is_restricted(key)).collect();
+        let public = public.join(" ");
         let columns = [
             "endpoint",
             "access passthrough",
@@ -232,7 +244,7 @@ impl Row for Rule {
             "networks",
             "methods",
             "paths",
-            "public-paths cors-preflight",
+            public.as_str(),
         ];
         let cell =
             |keys: &str| keys.split(' ').flat_map(|key| items(&key)).collect::<Vec<_>>().join(", ");
@@ -240,7 +252,9 @@ impl Row for Rule {
             |key: &&str| columns.iter().any(|column| column.split(' ').any(|word| word == *key));
         let others = KEYS.iter().map(|key| key.name).filter(|key| !has_column(key));
         let others = others.filter(|key| self.0.contains_key(*key));
-        let others: Vec<_> = others.map(|key| format!("{key}: {}", cell(key))).collect();
+        let note = |key| if self.is_restricted(key) { " (restricted)" } else { "" };
+        let others: Vec<_> =
+            others.map(|key| format!("{key}: {}{}", cell(key), note(key))).collect();
         columns.map(cell).into_iter().chain([others.join("; ")]).collect()
     }
 }
@@ -256,5 +270,6 @@ Examples:
   pico rule set acme-api --networks 192.0.2.0/24,198.51.100.7
   pico rule set acme-api --user ann --unset networks
   pico rule set acme-app --allow '*@example.com' --public-paths '/hooks/*'
+  pico rule set acme-ci --networks 192.0.2.0/24 --open-paths '/hooks/*'
   pico rule set acme-blog --user ann --protected-paths '/admin/*'
   pico rule set 'acme-*' --users-file acme.htpasswd";

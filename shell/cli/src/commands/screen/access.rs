@@ -8,15 +8,18 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
     let mut lines = vec![format!("Access     {name}{}", describe(service, access))];
     if !access.public_paths.is_empty() {
         let paths = access.public_paths.join(", ");
-        lines.push(format!("Public     {name}the agent requires no credentials for {paths}"));
+        lines.push(format!("Public     {name}the agent does not protect {paths}"));
     }
     if !access.protected_paths.is_empty() {
         let paths = access.protected_paths.join(", ");
-        lines
-            .push(format!("Public     {name}the agent requires no credentials outside of {paths}"));
+        lines.push(if access.protects_all_paths {
+            format!("Access     {name}the agent's own protection covers only {paths}")
+        } else {
+            format!("Public     {name}the agent does not protect the paths outside of {paths}")
+        });
     }
     if access.restrictions.contains(&Restriction::PublicPaths) {
-        lines.push(format!("Public     {name}the server requires no credentials for some paths"));
+        lines.push(format!("Public     {name}the server does not protect some paths"));
     }
     if access.shared && !access.standby {
         lines.push(format!("Shared     {name}{SHARED_ENDPOINT_MESSAGE}"));
@@ -47,7 +50,7 @@ fn describe_clients(service: &str, access: &ListenerAccess) -> String {
     let is_udp = service.starts_with("udp://");
     let mut restrictions = access.restrictions.clone();
     // The agent's own protection leaves the other paths public.
-    if !access.protected_paths.is_empty() && !has(Restriction::Undeclared) {
+    if !access.protected_paths.is_empty() && !access.protects_all_paths {
         restrictions.push(Restriction::PublicPaths);
     }
     let clients = describe_audience(&restrictions, false);

@@ -58,12 +58,19 @@ function endpointCell(rule) {
   return [h("span", { class: "name" }, rule.endpoint), warnings];
 }
 
+/** Lists the paths of `key`, as public only if the server has no warning about them. */
+function publicPathsDetail(rule, key) {
+  const isRestricted = rule.warning_codes?.includes(`${key.replace("-", "_")}_restricted`);
+  return listDetail(isRestricted ? "Exempt, but still restricted: " : "Public: ", rule[key]);
+}
+
 function accessCell(rule) {
   const isInherited = !rule.access && inherits(rule);
   return [
     isInherited ? "Inherited" : ACCESS_MODES[rule.access ?? ""],
     listDetail("", rule.users ?? rule.allow),
-    listDetail("Public: ", rule["public-paths"]),
+    publicPathsDetail(rule, "public-paths"),
+    publicPathsDetail(rule, "open-paths"),
     listDetail("Only for: ", rule["protected-paths"]),
     rule["cors-preflight"] && detail("CORS preflights are public"),
     rule.passthrough && detail("TLS passthrough"),
@@ -160,6 +167,7 @@ function editRule(rule) {
       listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
       listField("Denied networks", "deny-networks", "Refused even if they are allowed", "None"),
     ),
+    listField("Open paths", "open-paths", "Public paths that any network can reach", "None"),
     switchField(
       "Caching by a CDN",
       "shared-cache",

@@ -10,7 +10,7 @@ use crate::config::users::read_users_file;
 use crate::config::value::{flag, parse_long_duration};
 use pico_core::endpoints::{Authentication, Rule, Users};
 use pico_core::internal::passwords::add_user;
-use pico_core::internal::rules::{KEYS, Key, RuleKeys, clean_user};
+use pico_core::internal::rules::{KEYS, Key, RestrictedPaths, RuleKeys, clean_user};
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -65,8 +65,11 @@ impl Agent {
             (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
             (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
             guards => {
-                if guards == (false, false, false) && access.is_set("public-paths") {
-                    self.warnings.push(format!("{endpoint}: access.{NEEDS_AUTHENTICATION}"));
+                let is_protected = guards != (false, false, false) || access.is_set("networks");
+                for key in ["public-paths", "open-paths"] {
+                    if !is_protected && access.is_set(key) {
+                        self.warnings.push(format!("{endpoint}: access.{key} {NO_EFFECT} --{key}"));
+                    }
                 }
                 let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
                 return self.compile_rule(access, endpoint, link);
@@ -111,6 +114,8 @@ impl Agent {
         } else if !has_login {
             rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
         }
+        let restricted = RestrictedPaths::find(&rule, &(&rule).into(), false).into_iter();
+        self.warnings.extend(restricted.map(|paths| format!("{endpoint}: {}", paths.message)));
         let is_open = rule == Rule::new(endpoint.into(), Authentication::Public);
         Ok((!is_open).then_some(rule))
     }
@@ -200,7 +205,7 @@ impl ServiceAccess {
 }
 
 const LINK_LIFETIME: Duration = Duration::from_hours(24);
-const NEEDS_AUTHENTICATION: &str = "public-paths has no effect without --allow, --private or a \
-    password; for a rule on the server, use pico rule set --public-paths";
+const NO_EFFECT: &str = "has no effect without --allow, --private, a password or an allowlist; for \
+    a rule on the server, use pico rule set";
 const NEEDS_PRIVATE: &str =
     "link-lifetime: applies only to a private link; also set access.private (--private)";

@@ -39,7 +39,7 @@ fn exposed_credentials_warning(listener: &ListenerOptions) -> Option<String> {
     let is_public = listener.rule.as_ref().is_none_or(|rule| {
         let is_open =
             rule.authentication == Authentication::Public || !rule.public_paths.is_empty();
-        is_open && rule.networks.is_empty()
+        is_open && (rule.networks.is_empty() || !rule.open_paths.is_empty())
     });
     (logs_in && is_public && listener.tcp.is_none()).then(|| {
         format!(

@@ -192,7 +192,7 @@ const ROWS: &[ListenerKey] = &[
 pub(super) const CERTIFICATE_KEYS: &[Key<ListenerSettings>] = client_tls!("tls", tls);
 
 /// The order of the `access` keys in help and `pico config show`. Any other keys follow.
-const ACCESS_ORDER: [&str; 12] = [
+const ACCESS_ORDER: [&str; 13] = [
     "access.public",
     "access.methods",
     "access.paths",
@@ -203,6 +203,7 @@ const ACCESS_ORDER: [&str; 12] = [
     "access.link-lifetime",
     "access.allow",
     "access.public-paths",
+    "access.open-paths",
     "access.protected-paths",
     "access.cors-preflight",
 ];
