@@ -83,6 +83,15 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// any size up to the driver's buffer.
     fn read_capacity(&self, conn: ConnId) -> usize;
 
+    /// Returns `true` while a node is starting, and would fail the requests of new connections.
+    ///
+    /// The driver should leave the [ports of clients and agents](Port::is_held_at_start) unread
+    /// meanwhile, so that connections and datagrams wait in the kernel's queues. A TLS handshake
+    /// then also waits for its certificate.
+    fn holds_connections(&self) -> bool {
+        false
+    }
+
     /// Returns the kind of socket to open for `conn`. Call this method for each [`Action::Dial`].
     fn socket_options(&self, _conn: ConnId) -> SocketOptions<'_> {
         SocketOptions::default()

@@ -95,39 +95,23 @@ impl Outage<'_> {
             || self.has_gap(self.balancer_periods())
     }
 
-    /// Returns whether the deployment, the only agent or all `entries` have only just started.
+    /// Returns whether the deployment or the only agent has only just started, or all `entries` have
+    /// not become ready while they held their clients.
     fn is_starting(&self, entries: &[&Instance]) -> bool {
         let run = self.run;
         let start = self.period.start;
         let is_joining = |node: &&Instance| {
             let latest = joinable_from(run, node) + run.startup_time(Role::Node);
-            start < run.views.ready_at(node).map_or(latest, |ready| ready.min(latest))
+            let ready = run.views.ready_at(node).unwrap_or(NEVER);
+            ready >= node.started + HOLD && start < ready.min(latest)
         };
         // Agents back off while nothing accepts them.
         let backoff = Self { period: earlier(start, RECOVERY_MAX)..start, ..*self };
         start < Instant::ZERO + run.startup_time(Role::Node)
-            || self.is_in_first_backoff()
             || backoff.has_gap(self.accepting_periods(joinable_from))
             || backoff.has_gap(self.balancer_periods())
             || self.has_gap(self.replica_periods(run.startup_time(Role::Agent)))
             || !entries.is_empty() && entries.iter().all(is_joining)
-    }
-
-    /// Returns whether an agent that a new cluster has refused may not have returned yet. A load
-    /// balancer's startup time already includes this backoff.
-    fn is_in_first_backoff(&self) -> bool {
-        let run = self.run;
-        let start = self.period.start;
-        let has_returned = |agent: &Instance| {
-            run.tunnels.of(&self.destination.endpoint).any(|tunnel| {
-                tunnel.agent == agent.member
-                    && tunnel.opened + run.startup_time(Role::Agent) <= start
-            })
-        };
-        run.case.shape.nodes > 1
-            && !run.case.shape.balancer
-            && start < Instant::ZERO + run.startup_time(Role::Node) + FIRST_BACKOFF
-            && !self.destination.agents(run).all(has_returned)
     }
 
     /// Iterates over the processes of the nodes to which agents can connect.
@@ -238,9 +222,8 @@ fn lifetime(process: &Instance) -> Range<Instant> {
     process.started..process.ended.unwrap_or(NEVER)
 }
 
-/// How much later than a new cluster its agents can be online. The nodes refuse agents for up to
-/// 3 s, and the third attempt is followed by a delay of up to 8 s, of which the startup time has 2.
-const FIRST_BACKOFF: Duration = Duration::from_secs(6);
+/// How long a starting node lets its clients wait instead of failing them (`docs/restarts.md`).
+const HOLD: Duration = Duration::from_secs(8);
 
 #[cfg(test)]
 mod tests {

@@ -46,6 +46,8 @@ pub(super) struct Sockets<L> {
     pub(super) closing: Vec<Port>,
     /// Established connections that wait to be accepted.
     pub(super) backlog: VecDeque<Incoming>,
+    /// Whether the state machine held connections at the start of this turn.
+    pub(super) is_holding: bool,
     /// Inputs that wait for delivery to the state machine, each with the number of the driver turn
     /// that caused it.
     pub(super) inbox: VecDeque<(Input<L>, u64)>,
@@ -167,6 +169,7 @@ impl<H: Host> Driver<H> {
             freed: Vec::new(),
             closing: Vec::new(),
             backlog: VecDeque::new(),
+            is_holding: false,
             inbox: VecDeque::new(),
             ready: VecDeque::new(),
             posted: BTreeMap::new(),
@@ -274,6 +277,9 @@ where
             tls::surround(rng.next_u64(), sockets.wall_clock.read(now));
         }
         sockets.scheduler.iter_mut().for_each(Scheduler::begin_turn);
+        if core::mem::replace(&mut sockets.is_holding, self.host.holds_connections()) {
+            sockets.wake(Token::Accept(0));
+        }
         let clock = sockets.clock;
         let mut turn = DriverTurn::new(now, sockets, out);
         turn.drop_late_handshakes();
@@ -295,7 +301,8 @@ where
         };
         let deadline = deadline.map(|at| clock.world(at).max(now));
         let deadline = deadline.into_iter().chain(sockets.handshakes.deadline()).min();
-        let next = if more || has_changed_ports { Some(now) } else { deadline };
+        let has_released = sockets.is_holding && !self.host.holds_connections();
+        let next = if more || has_changed_ports || has_released { Some(now) } else { deadline };
         TurnResult { next, inputs, bytes }
     }
 
@@ -402,12 +409,14 @@ impl<L> Sockets<L> {
 
     /// Removes and returns the oldest connection that can be accepted now.
     ///
-    /// As in the real drivers, connections wait while their port is at its handshake limit, unless
-    /// the port is closing.
+    /// As in the real drivers, connections wait while their port is held or at its handshake limit,
+    /// unless the port is closing.
     pub(super) fn incoming(&mut self) -> Option<Incoming> {
         let may = |incoming: &Incoming| {
             let (port, handshakes) = (incoming.port, self.handshakes.count(incoming.port));
-            !self.transports.is_full(handshakes, self.conns.len()) || self.closing.contains(&port)
+            let must_wait = self.is_holding && port.is_held_at_start()
+                || self.transports.is_full(handshakes, self.conns.len());
+            !must_wait || self.closing.contains(&port)
         };
         let at = self.backlog.iter().position(may)?;
         self.backlog.remove(at)

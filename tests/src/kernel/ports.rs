@@ -70,6 +70,9 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
 
     /// Assigns the datagrams that have arrived to their flows, and reports new flows.
     pub(super) fn receive_flows(&mut self, host: &impl Host<Letter = L>) {
+        if self.sockets.is_holding {
+            return;
+        }
         for datagram in core::mem::take(&mut self.sockets.udp.arrived) {
             let (outcome, evicted) =
                 self.sockets.udp.receive(self.now, &datagram, &mut self.sockets.ids);

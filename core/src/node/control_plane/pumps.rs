@@ -46,6 +46,9 @@ impl ControlPlane {
         // Routes and revocations are published last, once for any number of changes.
         self.update_routing(|routing, cx| routing.publish_routes(cx.now));
         self.publish_revocations();
+        // Held connections start only once the workers have all of the above.
+        let is_ready = self.is_ready();
+        self.update_lifecycle(|lifecycle, _| lifecycle.report_readiness(is_ready));
         // The changes of the routes decide which agents a draining node asks next.
         self.update_lifecycle(Lifecycle::advance_evacuation);
         // Held calls return to their workers after the routes that they have waited for.
@@ -213,8 +216,6 @@ impl ControlPlane {
         self.expect_agents_after_outage();
         self.publish_revocations();
         self.pump_management();
-
-        self.io.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
     }
 
     /// Holds the calls for the agents that an outage of the whole cluster has disconnected, from

@@ -122,9 +122,6 @@ impl ControlPlane {
             }
         }
         self.publish_snapshot(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
-        if self.lifecycle.is_serving() && before.is_pending != registry.is_pending {
-            self.io.broadcast(&ToWorker::Ready(!registry.is_pending));
-        }
         self.update_routing(|routing, cx| routing.on_registry_changed(cx, &before));
     }
 

@@ -131,7 +131,6 @@ impl Worker {
     /// Panics if `id` is not in that range. The control plane would never address such a worker.
     pub fn new(now: Instant, id: WorkerId, config: &NodeConfig, seed: &Seed) -> Self {
         assert!(id.0 < config.workers, "the worker's ID must be less than NodeConfig::workers");
-        let awaits_rules = config.starts_single() && config.starts_pending();
         let io = Io::new(now, id, config, seed);
         Self {
             conns: Connections::new(),
@@ -147,7 +146,7 @@ impl Worker {
             public_ports: PublicPorts::new(id, Arc::clone(&io.config)),
             shedder: Shedder::new(&io.seed),
             reporter: Reporter::default(),
-            lifecycle: Lifecycle::new(Arc::clone(&io.config), awaits_rules),
+            lifecycle: Lifecycle::new(now, Arc::clone(&io.config)),
             admin_requests: OpenRequests::default(),
             unsent_bodies: BTreeMap::new(),
             rng: io.seed.fork("dice").into_rng(),
@@ -319,6 +318,10 @@ impl Host for Worker {
 
     fn read_capacity(&self, conn: ConnId) -> usize {
         self.conns.get(conn).map_or(0, Entry::read_capacity)
+    }
+
+    fn holds_connections(&self) -> bool {
+        self.lifecycle.holds_connections()
     }
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {

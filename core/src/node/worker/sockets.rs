@@ -2,7 +2,6 @@
 
 use super::Worker;
 use super::connections::{Kind, QuotaState};
-use super::lifecycle::AcceptedConnection;
 use super::limiter::{Eviction, Limiter, Reservation, Wait};
 use super::reporter::Count;
 use super::udp_flows::FlowAdmission;
@@ -49,29 +48,23 @@ impl Worker {
         self.conns.insert(conn, kind);
         self.conns.update_role_counts(conn);
         self.sync_drain_step(conn);
-        let udp_endpoint = info.endpoint.filter(|_| info.is_udp);
-        if let Some(endpoint) = &udp_endpoint {
+        if let Some(endpoint) = info.endpoint.filter(|_| info.is_udp) {
             self.router.on_flow_opened(self.io.now(), conn, (peer, info.local));
-            self.admit_udp_flow(conn, peer.ip(), endpoint);
+            self.admit_udp_flow(conn, peer.ip(), &endpoint);
+        } else if let Some(entry) = self.conns.get_mut(conn) {
+            let quota = &mut entry.quota_state;
+            self.limiter.reserve_connection(&mut self.io, conn, quota, port, peer.ip());
         }
-        let is_udp_flow = udp_endpoint.is_some();
-        self.admit_connection(AcceptedConnection { conn, port, peer: peer.ip(), is_udp_flow });
+        self.start_connection(conn);
     }
 
-    /// Records the node's readiness, and starts the connections that have waited for it.
     pub(super) fn set_ready(&mut self, is_ready: bool) {
-        let waiting = self.lifecycle.set_ready(is_ready);
+        self.lifecycle.set_ready(is_ready);
         self.conns.for_each(&self.io, |entry, _| {
             if let Kind::Admin(admin) = &mut entry.kind {
                 admin.set_ready(is_ready);
             }
         });
-        for accepted in waiting {
-            if let Some(entry) = self.conns.get_mut(accepted.conn) {
-                entry.quota_state = QuotaState::Uncounted;
-                self.admit_connection(accepted);
-            }
-        }
     }
 
     /// Continues or refuses a new connection or tunnel.
@@ -243,18 +236,6 @@ impl Worker {
                 Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission)))
             }
         }
-    }
-
-    /// Checks the quota of an accepted connection and starts it, unless it must wait for the rules.
-    fn admit_connection(&mut self, accepted: AcceptedConnection) {
-        let AcceptedConnection { conn, port, peer, is_udp_flow } = accepted;
-        let Some(entry) = self.conns.get_mut(conn) else { return };
-        if self.lifecycle.defer(accepted) {
-            entry.quota_state = QuotaState::Pending;
-        } else if !is_udp_flow {
-            self.limiter.reserve_connection(&mut self.io, conn, &mut entry.quota_state, port, peer);
-        }
-        self.start_connection(conn);
     }
 
     /// Starts a new connection, unless it is waiting for its quota check.

@@ -159,6 +159,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         while let Some(change) = self.host.poll_port_change() {
             self.sockets.change_public_port(&self.host, change);
         }
+        self.sockets.release_held(&self.host);
         self.sockets.udp.publish_drops();
         self.sockets.report_limits(&self.host);
         log::flush();

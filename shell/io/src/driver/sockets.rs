@@ -40,10 +40,10 @@ use pico_core::log_event::HandshakeError;
 use pico_core::{Driver, Instant, Outbox, UnixTime};
 use public_ports::PublicPorts;
 use scheduler::{BURST_BYTES, Io, ScheduleState, Scheduler};
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, mem};
 
 /// The sockets and other I/O state that a driver owns on behalf of its state machine.
 pub(crate) struct Sockets<P: Platform, L> {
@@ -53,6 +53,8 @@ pub(crate) struct Sockets<P: Platform, L> {
     pub(super) messages: Messages<L>,
     listeners: Listeners<P>,
     public_ports: PublicPorts<P>,
+    /// The sockets that have not been polled, because the state machine holds connections.
+    held: Vec<Token>,
     datagrams: Option<Datagrams<P>>,
     pub(super) udp: Udp<P>,
     connections: ConnectionTable<P>,
@@ -97,6 +99,7 @@ impl<P: Platform, L> Sockets<P, L> {
             messages: Messages::new(mailboxes, me),
             listeners,
             public_ports: PublicPorts::new(),
+            held: Vec::new(),
             datagrams,
             disconnect_monitor: DisconnectMonitor::default(),
             network_monitor: NetworkMonitor::default(),
@@ -155,6 +158,15 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         if self.datagrams.as_mut().is_some_and(|datagrams| datagrams.begin_turn(now)) {
             self.scheduler.wake(Token::Datagram);
+        }
+    }
+
+    /// Polls the held sockets in the next turn, if the state machine no longer holds connections.
+    pub(super) fn release_held(&mut self, host: &impl Host) {
+        if !self.held.is_empty() && !host.holds_connections() {
+            for token in mem::take(&mut self.held) {
+                self.scheduler.wake(token);
+            }
         }
     }
 
@@ -392,6 +404,15 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
 
     fn poll_source(&mut self, host: &H, token: Token) -> Result<Input<H::Letter>, Stop> {
         match token {
+            Token::Accept(index)
+                if host.holds_connections()
+                    && self.listeners.port(index).is_some_and(Port::is_held_at_start) =>
+            {
+                self.held.push(token);
+            }
+            Token::Udp(_) | Token::PublicPort(_) if host.holds_connections() => {
+                self.held.push(token);
+            }
             Token::Accept(index) => {
                 return self.listeners.accept(
                     self.now,

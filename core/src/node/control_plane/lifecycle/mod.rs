@@ -27,6 +27,8 @@ use single_drain::{SingleDrain, Step};
 pub(super) struct Lifecycle {
     stage: Stage,
     has_joined: bool,
+    /// The readiness that the workers have last received.
+    reported_readiness: Option<bool>,
     config: Arc<NodeConfig>,
     actions: VecDeque<Action>,
 }
@@ -101,7 +103,13 @@ enum Wait {
 
 impl Lifecycle {
     pub(super) const fn new(config: Arc<NodeConfig>) -> Self {
-        Self { stage: Stage::Joining, has_joined: false, config, actions: VecDeque::new() }
+        Self {
+            stage: Stage::Joining,
+            has_joined: false,
+            reported_readiness: None,
+            config,
+            actions: VecDeque::new(),
+        }
     }
 
     /// Ends the join.
@@ -109,6 +117,13 @@ impl Lifecycle {
         debug_assert!(self.is_joining(), "only a joining node can start to serve");
         self.stage = Stage::Serving;
         self.has_joined = true;
+    }
+
+    /// Tells the workers of a node that has joined whether it is ready, if that has changed.
+    pub(super) fn report_readiness(&mut self, is_ready: bool) {
+        if self.is_serving() && self.reported_readiness.replace(is_ready) != Some(is_ready) {
+            self.broadcast(ToWorker::Ready(is_ready));
+        }
     }
 
     /// Starts a graceful shutdown, unless one has already started.

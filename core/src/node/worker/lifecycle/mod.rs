@@ -11,7 +11,6 @@ mod tests;
 pub(super) use survey::Survey;
 
 use super::connections::{Entry, Kind};
-use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
@@ -72,25 +71,12 @@ enum Phase {
 }
 
 /// What the control plane has reported about the node's readiness.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 enum Readiness {
-    /// A single server with stored rules has not reported yet, so these connections wait.
-    ///
-    /// A socket from the server's previous process already has clients in its backlog. Their
-    /// requests would fail if they were read before the stored rules arrive, a moment later.
-    AwaitingRules(Vec<AcceptedConnection>),
+    /// The node has not been ready yet, and new connections wait for that until this time.
+    Starting(Instant),
     NotReady,
     Ready,
-}
-
-/// A connection that has not started yet.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct AcceptedConnection {
-    pub(super) conn: ConnId,
-    pub(super) port: Port,
-    pub(super) peer: IpAddr,
-    /// The worker applies the quota of a UDP flow itself.
-    pub(super) is_udp_flow: bool,
 }
 
 /// Work that the shutdown requires of the worker.
@@ -118,11 +104,13 @@ pub(super) enum Step {
 }
 
 impl Lifecycle {
-    /// Creates the lifecycle of a worker. If the worker `awaits_rules`, its clients wait for the
-    /// first report of readiness.
-    pub(super) fn new(config: Arc<NodeConfig>, awaits_rules: bool) -> Self {
-        let readiness =
-            if awaits_rules { Readiness::AwaitingRules(Vec::new()) } else { Readiness::NotReady };
+    pub(super) fn new(now: Instant, config: Arc<NodeConfig>) -> Self {
+        let can_serve_at_once = config.starts_single() && !config.starts_pending() && !config.acme;
+        let readiness = if can_serve_at_once {
+            Readiness::NotReady
+        } else {
+            Readiness::Starting(now + CONNECTION_HOLD_MAX)
+        };
         Self {
             phase: Phase::Serving,
             readiness,
@@ -135,23 +123,13 @@ impl Lifecycle {
         }
     }
 
-    /// Keeps a new connection if it must wait for the rules. Returns whether it must.
-    pub(super) fn defer(&mut self, accepted: AcceptedConnection) -> bool {
-        if let Readiness::AwaitingRules(waiting) = &mut self.readiness
-            && !matches!(accepted.port, Port::Admin | Port::Gossip)
-        {
-            waiting.push(accepted);
-            return true;
-        }
-        false
-    }
-
-    /// Records the node's readiness, and returns the connections that have waited for it.
-    pub(super) fn set_ready(&mut self, is_ready: bool) -> Vec<AcceptedConnection> {
-        let readiness = if is_ready { Readiness::Ready } else { Readiness::NotReady };
-        match core::mem::replace(&mut self.readiness, readiness) {
-            Readiness::AwaitingRules(waiting) => waiting,
-            Readiness::NotReady | Readiness::Ready => Vec::new(),
+    /// Records the node's readiness. A member that has joined its cluster may still be about to
+    /// receive the rules, whereas a single server without them waits for its operator.
+    pub(super) fn set_ready(&mut self, is_ready: bool) {
+        if is_ready {
+            self.readiness = Readiness::Ready;
+        } else if !self.holds_connections() || self.config.starts_single() {
+            self.readiness = Readiness::NotReady;
         }
     }
 
@@ -271,7 +249,7 @@ impl Lifecycle {
         }
     }
 
-    /// Advances the shutdown when the current step times out.
+    /// Ends the hold of new connections, or advances the shutdown, when its time is up.
     pub(super) fn tick(&mut self, now: Instant, survey: impl FnOnce() -> Survey) -> Vec<Step> {
         if self.deadline().is_none_or(|until| until > now) {
             return Vec::new();
@@ -297,7 +275,11 @@ impl Lifecycle {
                 self.phase = Phase::Stopped;
                 vec![Step::DropAll, Step::Done]
             }
-            Phase::Serving | Phase::Drained | Phase::TunnelsClosed | Phase::Stopped => Vec::new(),
+            Phase::Serving => {
+                self.readiness = Readiness::NotReady;
+                Vec::new()
+            }
+            Phase::Drained | Phase::TunnelsClosed | Phase::Stopped => Vec::new(),
         }
     }
 
@@ -321,7 +303,11 @@ impl Lifecycle {
             }
             Phase::AwaitingCalls { next_check, .. } => Some(next_check),
             Phase::Draining => self.single_drain.as_ref().map(SingleDrain::next_check),
-            Phase::Serving | Phase::Drained | Phase::TunnelsClosed | Phase::Stopped => None,
+            Phase::Serving => match self.readiness {
+                Readiness::Starting(until) => Some(until),
+                Readiness::NotReady | Readiness::Ready => None,
+            },
+            Phase::Drained | Phase::TunnelsClosed | Phase::Stopped => None,
         }
     }
 
@@ -344,6 +330,11 @@ impl Lifecycle {
         let is_in_drain_delay =
             matches!(self.phase, Phase::DrainDelay { until, .. } if until > now);
         Activity { is_in_drain_delay, oldest_request: survey.oldest_request() }
+    }
+
+    /// Returns whether new connections of clients and agents wait for the node to become ready.
+    pub(super) const fn holds_connections(&self) -> bool {
+        matches!(self.readiness, Readiness::Starting(_)) && self.is_serving()
     }
 
     pub(super) const fn is_ready(&self) -> bool {
@@ -398,3 +389,8 @@ impl Lifecycle {
         }
     }
 }
+
+/// How long after its start a node that is not ready lets new connections wait, before it refuses
+/// their requests. A restarted node joins within a few round trips, and a new cluster within 3 s.
+/// Agents and many TLS clients abandon a handshake after 10 s, and would then not see the error.
+const CONNECTION_HOLD_MAX: Duration = Duration::from_secs(8);

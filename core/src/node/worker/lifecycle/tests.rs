@@ -1,9 +1,9 @@
 use super::*;
-use crate::node::worker::test_kit::{ADDRESS, at, config, conns};
+use crate::node::worker::test_kit::{at, config};
 
 /// Returns the lifecycle of a worker with a drain delay of 5 s and a grace period of 60 s.
 fn lifecycle() -> Lifecycle {
-    Lifecycle::new(Arc::new(config()), false)
+    Lifecycle::new(at(0), Arc::new(config()))
 }
 
 fn tick(lifecycle: &mut Lifecycle, now: Instant) -> Vec<Step> {
@@ -91,15 +91,36 @@ fn single_server_waits_for_requests_but_not_for_idle_connections() {
     assert_eq!(tick(&mut lifecycle, at(3)), [Step::ReportIdle]);
 }
 
+fn starting_member() -> Lifecycle {
+    let seeds = vec![("seed.example".into(), 8004)];
+    Lifecycle::new(at(0), Arc::new(NodeConfig { seeds, ..config() }))
+}
+
 #[test]
-fn clients_wait_for_the_first_report_of_readiness_but_operators_do_not() {
-    let mut lifecycle = Lifecycle::new(Arc::new(config()), true);
-    let [conn] = conns();
-    let on = |port| AcceptedConnection { conn, port, peer: ADDRESS.ip(), is_udp_flow: false };
-    assert!(lifecycle.defer(on(Port::Proxy)));
-    assert!(!lifecycle.defer(on(Port::Admin)));
-    assert_eq!(lifecycle.set_ready(false).len(), 1);
-    assert!(!lifecycle.defer(on(Port::Proxy)));
+fn member_holds_connections_until_it_is_ready_stops_or_has_waited_too_long() {
+    let ends: [fn(&mut Lifecycle); 3] = [
+        |lifecycle| lifecycle.set_ready(true),
+        |lifecycle| _ = lifecycle.start_drain_delay(at(7)),
+        |lifecycle| _ = tick(lifecycle, at(8)),
+    ];
+    for end in ends {
+        let mut lifecycle = starting_member();
+        lifecycle.set_ready(false);
+        tick(&mut lifecycle, at(7));
+        assert!(lifecycle.holds_connections());
+        assert_eq!(lifecycle.deadline(), Some(at(8)));
+        end(&mut lifecycle);
+        assert!(!lifecycle.holds_connections());
+    }
+}
+
+#[test]
+fn single_server_holds_connections_only_until_it_has_loaded_its_state() {
+    assert!(!lifecycle().holds_connections());
+    let mut lifecycle = Lifecycle::new(at(0), Arc::new(NodeConfig { acme: true, ..config() }));
+    assert!(lifecycle.holds_connections());
+    lifecycle.set_ready(false);
+    assert!(!lifecycle.holds_connections());
 }
 
 fn survey(ages: &[u64]) -> Survey {

@@ -54,14 +54,18 @@ impl<L> Messages<L> {
 
     /// Delivers the buffered messages, and returns whether there were any.
     ///
-    /// The workers' mailboxes are filled first, because requests wait for those messages.
+    /// The workers' mailboxes are filled first, because requests wait for those messages. The
+    /// control plane fills them last: a worker that becomes ready accepts clients at once, and the
+    /// other recipients must then have the revocations and the passthrough rules.
     pub(super) fn deliver(&mut self) -> bool {
         if !mem::take(&mut self.has_outgoing) {
             return false;
         }
-        for (index, messages) in self.outgoing.iter_mut().enumerate().rev() {
-            if !messages.is_empty() {
-                self.mailboxes.deliver(index, messages);
+        let count = self.outgoing.len();
+        for step in 0..count {
+            let index = if self.address == Address::Node { step } else { count - 1 - step };
+            if !self.outgoing[index].is_empty() {
+                self.mailboxes.deliver(index, &mut self.outgoing[index]);
             }
         }
         true
