@@ -1,5 +1,5 @@
-# A node is started by mistake with the ID of a running node. The older of the two must exit with an
-# error immediately, not at some unpredictable later time.
+# A node is started by mistake with the ID of a running node. The new node must exit with an error
+# immediately, and the running one must keep serving.
 seed: 1
 shape:
   nodes: 4

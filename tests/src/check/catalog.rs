@@ -17,7 +17,7 @@ pub fn checkers() -> Vec<Checker> {
         Checker::new(
             49,
             "running",
-            "a node exits only when it is stopped, or when a namesake has displaced it",
+            "a node exits only when it is stopped or has a namesake, and never for a newer one",
             running::check,
         ),
         Checker::new(

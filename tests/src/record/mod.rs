@@ -94,6 +94,10 @@ where
         self.machine.outbox(conn)
     }
 
+    fn holds_connections(&self) -> bool {
+        self.machine.holds_connections()
+    }
+
     fn read_capacity(&self, conn: ConnId) -> usize {
         self.machine.read_capacity(conn)
     }

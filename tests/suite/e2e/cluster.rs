@@ -10,9 +10,12 @@ pico_support::on_each_pair!(
     any_node_routes_requests_to_the_node_with_the_agent,
     requests_fail_over_when_a_node_is_killed,
     draining_a_node_loses_no_request,
-    older_node_exits_when_two_nodes_have_the_same_id,
+    new_node_exits_when_a_running_node_has_its_id,
 );
-pico_support::on_each_runtime!(a_node_that_is_cut_off_fails_only_the_check_that_requires_peers);
+pico_support::on_each_runtime!(
+    first_request_to_a_joining_node_waits_for_its_routes,
+    a_node_that_is_cut_off_fails_only_the_check_that_requires_peers,
+);
 
 /// Starts a node that joins the nodes in `join`, and waits until it is ready.
 pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
@@ -104,19 +107,32 @@ fn draining_a_node_loses_no_request(on: Pair) {
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
 }
 
-fn older_node_exits_when_two_nodes_have_the_same_id(on: Pair) {
-    let mut entry = node(on.server, "n1", &[]);
-    let older = node(on.agent, "twin", &[&entry]);
-    // A generation is a start time in milliseconds, so this node's generation is higher.
-    let newer = node(on.server, "twin", &[&entry, &older]);
-    let ended = older.process.wait();
+fn new_node_exits_when_a_running_node_has_its_id(on: Pair) {
+    let entry = node(on.server, "n1", &[]);
+    let running = node(on.agent, "twin", &[&entry]);
+    let join = entry.gossip.to_string();
+    let new = Server::start(on.server, &["--cluster.node-id", "twin", "--cluster.join", &join]);
+    let ended = new.process.wait();
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
     let told = ended.stderr.iter().any(|line| line.contains("cluster.node-id"));
     assert!(told, "{ended:?}");
-    entry.process.wait_for("the restart", |line| line.contains("has restarted").then_some(()));
-    let service = Service::start("by the newer one");
-    let _agent = Agent::start(on.agent, &newer, "web", &service.target());
+    let service = Service::start("by the running one");
+    let _agent = Agent::start(on.agent, &running, "web", &service.target());
     wait_until_served(entry.proxy, "web");
+}
+
+fn first_request_to_a_joining_node_waits_for_its_routes(on: &Runtime) {
+    let service = Service::start("far");
+    let first = node(on, "n1", &[]);
+    let _agent = Agent::start(on, &first, "web", &service.target());
+    wait_until_served(first.proxy, "web");
+    first.process.pause();
+    let second = Server::start(on, &["--cluster.join", &first.gossip.to_string()]);
+    let mut client = Client::connect(second.proxy);
+    let request = std::thread::spawn(move || client.call("GET", "/", "web", "").status);
+    assert_eq!(Client::connect(second.admin).call("GET", "/ready", "", "").status, 503);
+    first.process.resume();
+    assert_eq!(request.join().unwrap(), 200);
 }
 
 fn a_node_that_is_cut_off_fails_only_the_check_that_requires_peers(on: &Runtime) {

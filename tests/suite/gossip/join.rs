@@ -305,6 +305,20 @@ fn live_duplicate_node_id_is_reported_once_and_not_taken_over() {
 }
 
 #[test]
+fn node_yields_its_id_to_an_instance_that_only_other_nodes_reach() {
+    let mut node = Node::new();
+    let namesake = Member { boot: InstanceId(7), generation: 90, ..member(ME.0, "node-100") };
+    let mut actions = Vec::new();
+    for _ in 0..31 {
+        actions.extend(node.hear(&named(2), &[Message::Member(namesake.clone())]));
+        actions.extend(node.pass(SECOND));
+    }
+    assert!(actions.contains(&Action::Namesake(namesake.addr)));
+    assert!(!node.gossip.is_ready());
+    assert_eq!(node.gossip.me().generation, 10);
+}
+
+#[test]
 fn leave_is_announced_over_tcp_sync_when_udp_is_blocked() {
     let mut node = Node::new();
     node.gossip.handle(node.now, Input::Seeds(Vec::new()));

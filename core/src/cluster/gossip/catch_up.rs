@@ -7,6 +7,7 @@
 
 use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Machine, TimerKey};
+use super::node_id::CHECK_INTERVAL;
 use super::sync::SyncPurpose;
 use super::wire::{Message, Messages};
 use crate::basics::id::InstanceId;
@@ -191,14 +192,17 @@ impl Machine {
             self.members.is_live(*instance)
                 && self.replicas.head(*instance).is_some_and(|head| head < *goal)
         };
-        if !goals.iter().any(behind) {
+        if self.holds_id() && !goals.iter().any(behind) {
             self.mark_ready(true);
         }
     }
 
-    /// Marks this node as ready when the initial sync times out.
+    /// Marks this node as ready when the initial sync times out, unless another instance may hold
+    /// its node ID.
     pub(super) fn expire_initial_sync(&mut self) {
-        if !self.is_ready() {
+        if !self.holds_id() {
+            self.set_timer_after(TimerKey::InitialSyncTimeout, CHECK_INTERVAL);
+        } else if !self.is_ready() {
             self.mark_ready(false);
         }
     }

@@ -1,10 +1,11 @@
-//! Seed discovery, partition healing, duplicate node ID detection, and graceful leave.
+//! Seed discovery, partition healing, and graceful leave.
 
 use super::catch_up::Stage;
-use super::dispatch::{PacketBuilder, Source};
+use super::dispatch::Source;
 use super::machine::{Action, Machine, TimerKey};
-use super::member::{Member, State};
+use super::member::State;
 use super::members::random_index;
+use super::node_id::IdClaim;
 use super::probe::PingPurpose;
 use super::sync::SyncPurpose;
 use super::wire::Message;
@@ -16,29 +17,11 @@ use crate::basics::prelude::*;
 pub(super) struct Join {
     seeds: Vec<SocketAddr>,
     pub(super) stage: Stage,
-    /// The liveness check of another process that has this node's ID. If that process is alive, its
-    /// record takes precedence and this node must exit.
-    duplicate_check: Option<DuplicateCheck>,
-    /// Whether another live process with this node's ID was confirmed. This node must then exit,
-    /// and starts no more duplicate checks.
-    superseded: bool,
-    /// The latest live process that has lost its node ID to this node.
-    displaced: Option<InstanceId>,
-    /// The record of that process, until [`Machine::take_displaced`] returns it.
-    unreported_displaced: Option<Member>,
+    pub(super) id_claim: IdClaim,
     /// The members to ping because this node considers them dead but another node reports them
     /// alive.
     pub(super) disputed_deaths: VecDeque<(InstanceId, SocketAddr)>,
     leaving: Option<Leaving>,
-}
-
-#[derive(Debug)]
-struct DuplicateCheck {
-    instance: InstanceId,
-    generation: u64,
-    addr: SocketAddr,
-    /// The number of remaining attempts to contact the process that has this node's ID.
-    attempts_remaining: u8,
 }
 
 /// The progress of this node's leave announcement.
@@ -140,83 +123,11 @@ impl Machine {
         !self.join.disputed_deaths.is_empty()
     }
 
-    /// Handles the response to a ping that was sent to discover a node. If the responder is another
-    /// process with this node's ID, reports the conflict. Otherwise tries to join the cluster
-    /// through the responder.
-    pub(super) fn handle_discovery_ack(&mut self, from: Source) {
-        let is_duplicate = |duplicate: &mut DuplicateCheck| duplicate.instance == from.instance;
-        if let Some(duplicate) = self.join.duplicate_check.take_if(is_duplicate) {
-            self.timers.forget(TimerKey::DuplicateCheck);
-            self.join.superseded = true;
-            return self.push_action(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
-        }
+    /// Handles the response to a ping that was sent to discover a node, and tries to join the
+    /// cluster through that node.
+    pub(super) fn handle_discovery_ack(&mut self, from: Source, addr: SocketAddr) {
+        self.on_address_identified(addr, from.instance);
         self.join_through(from);
-    }
-
-    /// Handles a member record that has this node's ID but another instance ID, and so comes from a
-    /// different process.
-    pub(super) fn handle_duplicate_id(
-        &mut self,
-        from: Source,
-        member: &Member,
-        reply: &mut PacketBuilder,
-    ) {
-        let instance = member.boot;
-        let generation = member.generation;
-        if (generation, instance) > (self.local_member.generation, self.local_member.boot) {
-            if self.join.duplicate_check.is_none() && !self.join.superseded {
-                self.join.duplicate_check = Some(DuplicateCheck {
-                    instance,
-                    generation,
-                    addr: member.addr,
-                    attempts_remaining: DUPLICATE_CHECK_ATTEMPTS,
-                });
-                self.ping_duplicate();
-            }
-        } else if from.instance == instance {
-            // The other process is alive, but this node's record takes precedence. Send it this
-            // node's record, so that it exits.
-            self.append(reply, &Message::Member(self.local_member.clone()));
-            if member.state == State::Alive && self.join.displaced != Some(instance) {
-                self.join.displaced = Some(instance);
-                self.join.unreported_displaced = Some(member.clone());
-            }
-        }
-    }
-
-    /// Returns a live process that has lost its node ID to this node since the last call.
-    pub(crate) const fn take_displaced(&mut self) -> Option<Member> {
-        self.join.unreported_displaced.take()
-    }
-
-    fn ping_duplicate(&mut self) {
-        let Some(duplicate) = &mut self.join.duplicate_check else { return };
-        duplicate.attempts_remaining = duplicate.attempts_remaining.saturating_sub(1);
-        let addr = duplicate.addr;
-        let instance = duplicate.instance;
-        self.ping(instance, addr, PingPurpose::Discovery);
-        self.identify_over_tcp(addr);
-        self.set_timer_after(TimerKey::DuplicateCheck, DUPLICATE_CHECK_INTERVAL);
-    }
-
-    /// Pings the process that has this node's ID again, because it has not responded. After the
-    /// last attempt, takes over the node ID by raising this node's generation (its advertised start
-    /// time).
-    pub(super) fn step_duplicate_check(&mut self) {
-        let Some(duplicate) = &self.join.duplicate_check else { return };
-        if duplicate.attempts_remaining > 0 {
-            return self.ping_duplicate();
-        }
-        // The other process never responded, so it was an earlier run of this node. Its start time
-        // is higher only because the clock has moved backward since.
-        let generation = duplicate.generation;
-        self.join.duplicate_check = None;
-        if generation >= self.local_member.generation {
-            // Peers accept the incremented generation, because their upper limit grows with time.
-            // See `max_generation`.
-            self.local_member.generation = generation.saturating_add(1);
-            self.broadcast_self();
-        }
     }
 
     /// Announces to the cluster that this node is draining.
@@ -292,10 +203,6 @@ pub(super) const DISPUTED_DEATHS_MAX: usize = 1_024;
 /// The maximum number of dead nodes that are pinged per gossip round because a peer reports them
 /// alive.
 const DISPUTED_PER_ROUND: usize = 16;
-/// The interval between attempts to contact another process that has this node's ID.
-const DUPLICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of attempts to contact another process that has this node's ID.
-const DUPLICATE_CHECK_ATTEMPTS: u8 = 3;
 /// The number of nodes that must acknowledge this node's leave announcement.
 const LEAVE_ACKS: usize = 3;
 /// The interval between retransmissions of the leave announcement.

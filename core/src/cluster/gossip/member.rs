@@ -85,7 +85,7 @@ impl State {
 pub struct Member {
     /// The node's instance ID.
     pub boot: InstanceId,
-    /// The node's start time by its own clock, in milliseconds since the Unix epoch.
+    /// The instance's precedence over other instances with its node ID.
     pub generation: u64,
     /// The SWIM incarnation number. Only the member increments it, to override older records such
     /// as a suspicion.
@@ -119,6 +119,12 @@ impl Member {
         Some([numbers.next()??, numbers.next()??, numbers.next()??])
     }
 
+    /// Returns the member's start time by its own clock, in milliseconds since the Unix epoch.
+    pub(crate) fn started_ms(&self) -> u64 {
+        let note = self.metadata.iter().find(|(key, _)| *key == METADATA_STARTED);
+        note.and_then(|(_, text)| text.parse().ok()).unwrap_or(self.generation)
+    }
+
     /// Returns whether the member is too old to enforce everything that this node does.
     pub(super) fn is_outdated(&self) -> bool {
         self.version().is_some_and(|version| version < OLDEST_SUPPORTED_VERSION)
@@ -136,3 +142,5 @@ pub(super) const METADATA_MAX: usize = 8;
 pub(super) const METADATA_BYTES_MAX: usize = 64;
 /// The metadata key for the node's software version.
 pub const METADATA_PROGRAM: u8 = 1;
+/// The metadata key for the node's start time, if its generation is not that time.
+pub(super) const METADATA_STARTED: u8 = 2;

@@ -106,6 +106,7 @@ mod log10;
 mod machine;
 mod member;
 mod members;
+mod node_id;
 mod page;
 mod probe;
 mod replicas;

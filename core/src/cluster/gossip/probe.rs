@@ -372,7 +372,11 @@ impl Machine {
                 self.timers.forget(TimerKey::RelayTimeout(seq));
                 self.send_messages(requester, addr, &[Message::Ack { seq: theirs }]);
             }
-            PingPurpose::Discovery => self.handle_discovery_ack(from),
+            PingPurpose::Discovery => {
+                if let Some(addr) = from.addr {
+                    self.handle_discovery_ack(from, addr);
+                }
+            }
             PingPurpose::Leave => self.handle_leave_ack(from.instance),
         }
     }

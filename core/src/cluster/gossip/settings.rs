@@ -69,6 +69,7 @@ impl Settings {
     ///   or have port 0, so bind the port first if the system chooses its number.
     /// - `generation` is the current time, in milliseconds since the Unix epoch. Of two instances
     ///   with the same `id`, the higher generation replaces the lower. A test can count from 1.
+    ///   A [`ControlPlane`](crate::node::ControlPlane) instead yields to a running instance.
     pub fn new(id: NodeId, instance: InstanceId, addr: SocketAddr, generation: u64) -> Self {
         Self {
             cluster: "pico".into(),

@@ -153,7 +153,7 @@ impl Machine {
             self.handle_join_response(peer, messages);
         }
         if purpose == SyncPurpose::Identify {
-            self.handle_discovery_ack(source);
+            self.handle_discovery_ack(source, addr);
         }
         let progressed = self.request_remaining_ops(missing, &mut reply);
         self.send_follow_up(reply, purpose, progressed);
@@ -165,6 +165,7 @@ impl Machine {
         let why = if envelope.cluster != self.settings.cluster {
             UnexpectedPeer::Stranger(envelope.cluster.into())
         } else if envelope.from == self.local_member.boot {
+            self.on_address_identified(addr, envelope.from);
             UnexpectedPeer::Oneself
         } else {
             return;

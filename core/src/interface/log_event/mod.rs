@@ -567,16 +567,6 @@ pub enum LogEvent {
     },
     /// A write to the node's storage has not finished for a long time.
     StorageStalled,
-    /// An instance at another address has replaced a node that seemed live. Either two nodes
-    /// have the same ID, or the node has crashed and restarted there.
-    NodeIdTakenOver {
-        /// The node ID.
-        node: String,
-        /// The gossip address of the replaced instance.
-        previous: SocketAddr,
-        /// The gossip address of the instance that has the ID now.
-        successor: SocketAddr,
-    },
     /// The node has not run for a long time, although a timer was due.
     ProcessPaused {
         /// The time by which the timer was late.

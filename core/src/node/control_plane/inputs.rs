@@ -12,7 +12,6 @@ use crate::cluster::gossip::{self, Member};
 use crate::cluster::history::Input as HistoryInput;
 use crate::cluster::management::port::BindFailures;
 use crate::cluster::records::{self, Push, WriteLockRequest};
-use crate::interface::log_event::LogEvent;
 use crate::node::api::admin::queries;
 use crate::node::api::domains::DomainRecords;
 use crate::node::message::{CertificateUpdate, ToControlPlane, ToWorker};
@@ -197,9 +196,6 @@ impl ControlPlane {
             Event::ForwardedResponse(id, response) => self.io.respond(id, response),
             Event::MemberFound(addr) => self.on_member_found(addr),
             Event::MemberChanged(member) => self.on_member_changed(&member),
-            Event::IdTakenOver { node, previous, successor } => {
-                self.io.log(LogEvent::NodeIdTakenOver { node, previous, successor });
-            }
             Event::Ready => self.mark_ready(),
             Event::DuplicateId => {
                 self.update_lifecycle(|lifecycle, _| lifecycle.on_duplicate_id(now));

@@ -10,7 +10,6 @@ use crate::cluster::departures;
 use crate::cluster::gossip::{self, Member, State, View};
 use crate::cluster::management::usage::Watermark;
 use crate::cluster::records;
-use serde::{Deserialize, Serialize};
 
 /// Which of the nodes that one node knows are missing.
 #[derive(Default, Debug)]
@@ -18,8 +17,6 @@ pub(in crate::node) struct Roster {
     pub(in crate::node) missing: Vec<MissingNode>,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::node) is_isolated: bool,
-    /// The `cluster.join` addresses whose node ID is now used at another address.
-    pub(in crate::node) takeovers: BTreeMap<String, Takeover>,
     /// The members that gossip lists as suspect or dead, but that have restarted or been forgotten.
     retired: BTreeSet<InstanceId>,
 }
@@ -33,15 +30,6 @@ pub(in crate::node) struct MissingNode {
     pub(in crate::node) absence: Absence,
     /// When the absence began, unless that was before this process started.
     pub(in crate::node) since: Option<Instant>,
-}
-
-/// The replacement of a live member by an instance at another address.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::node) struct Takeover {
-    /// The ID of both instances.
-    pub(in crate::node) node: String,
-    /// The gossip address of the new instance.
-    pub(in crate::node) successor: String,
 }
 
 /// How a node is missing.
@@ -162,7 +150,7 @@ impl MissingNode {
 /// Returns the member that runs at each address, or else the one that has run there last.
 fn occupants(gossip: &gossip::Machine) -> BTreeMap<String, &Member> {
     let rank = |member: &Member| {
-        (matches!(member.state, State::Alive | State::Leaving), member.generation)
+        (matches!(member.state, State::Alive | State::Leaving), member.started_ms())
     };
     let mut occupants: BTreeMap<String, &Member> = BTreeMap::new();
     for member in gossip.members() {

@@ -3,9 +3,8 @@
 use super::Part;
 use super::event_lines::{
     cluster_joined, describe_refusal, describe_tunnel_close, endpoint_name, endpoint_rejected,
-    format_endpoints, format_target, link_lost, log_silence, log_takeover,
-    log_unmigrated_endpoints, node_departed, peer_refused, request_event, shortcut_changed,
-    tls_failed,
+    format_endpoints, format_target, link_lost, log_silence, log_unmigrated_endpoints,
+    node_departed, peer_refused, request_event, shortcut_changed, tls_failed,
 };
 use super::outage::{describe_outage, millis, mtu_hint};
 use pico_core::host::Port;
@@ -147,9 +146,6 @@ pub fn event(event: &LogEvent) {
         }
         LogEvent::Draining { calls } => info!(target: PROCESS, calls, "draining"),
         LogEvent::Drained { cut } => info!(target: PROCESS, cut, "drained"),
-        LogEvent::NodeIdTakenOver { node, previous, successor } => {
-            log_takeover(node, *previous, *successor);
-        }
         LogEvent::RevocationRemoved { what, name } => {
             info!(target: PROCESS, what, name, "revocation removed");
         }

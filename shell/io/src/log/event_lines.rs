@@ -156,12 +156,6 @@ pub(super) fn log_silence(endpoint: Option<&EndpointId>, upstream: &str, is_sile
     }
 }
 
-pub(super) fn log_takeover(node: &str, previous: SocketAddr, addr: SocketAddr) {
-    let hint = "unless the node has restarted at the new address, two nodes have the same ID and \
-        the previous one exits; in that case, give each node a unique cluster.node-id";
-    warn!(target: CLUSTER, node, %previous, %addr, hint, "node ID has moved to another address");
-}
-
 /// Logs the endpoints that a draining node has stopped waiting for.
 pub(super) fn log_unmigrated_endpoints(endpoints: usize, examples: &str, why: StrandedCause) {
     let cause = why.name();

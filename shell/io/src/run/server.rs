@@ -490,10 +490,9 @@ pub fn watch_fatal_events(
     let end = Arc::new(OnceLock::new());
     let seen = Arc::clone(&end);
     let watching: LogSink = Arc::new(move |event| {
-        if let LogEvent::DuplicateNodeId { .. } = event {
-            let why = "exiting because a newer node in the cluster has the same cluster.node-id; \
-                       give each node a unique ID";
-            seen.get_or_init(|| why.into());
+        if let LogEvent::DuplicateNodeId { peer } = event {
+            let why = "has the same cluster.node-id; give this node a unique ID";
+            seen.get_or_init(|| format!("exiting because the running node at {peer} {why}"));
         } else if let LogEvent::JoinFailed = event {
             let why = "cluster.abort-if-join-fails: no node in cluster.join was found within";
             seen.get_or_init(|| {

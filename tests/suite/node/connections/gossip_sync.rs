@@ -106,7 +106,7 @@ fn draining_node_answers_gossip_syncs_but_refuses_new_links() {
 fn meet(rig: &mut Rig, instance: u64, id: &str, there: SocketAddr) {
     let member = Member {
         boot: InstanceId(instance),
-        generation: u64::from(u32::MAX),
+        generation: 1_800_000_000_000,
         incarnation: 0,
         state: State::Alive,
         addr: there,

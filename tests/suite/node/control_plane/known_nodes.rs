@@ -4,7 +4,6 @@ use crate::node::api::problems::lines;
 use crate::node::control_plane::isolation::joining;
 use crate::node::kit::{Agent, Cluster, address, gossip_settings, seed};
 use pico_core::host::Fault;
-use pico_core::log_event::LogEvent;
 use pico_sim::defaults;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -170,65 +169,4 @@ fn a_seed_that_has_left_is_missing_only_if_it_could_be_running() {
         let (_, response) = cluster.request(0, "GET /status/endpoints");
         assert_eq!(is_uncertain(&response), is_missing, "{response}");
     }
-}
-
-/// Starts a third node with the ID of the second, over which it takes precedence.
-fn start_namesake(cluster: &mut Cluster) {
-    let mut gossip = gossip_settings(2);
-    gossip.id = gossip_settings(1).id;
-    cluster.start(2, defaults::node_config(gossip));
-    cluster.introduce(2, 0);
-}
-
-/// Returns the previous and the new address of each takeover that a node has logged.
-fn takeovers(cluster: &mut Cluster, node: usize) -> Vec<[std::net::SocketAddr; 2]> {
-    let mut found = Vec::new();
-    for event in cluster.nodes[node].log_events.drain(..) {
-        if let LogEvent::NodeIdTakenOver { previous, successor, .. } = event {
-            found.push([previous, successor]);
-        }
-    }
-    found
-}
-
-fn silent_seed(cluster: &mut Cluster) -> Option<Value> {
-    let (_, list) = cluster.request(0, "GET /status/problems");
-    list["problems"].as_array()?.iter().find(|it| it["kind"] == "seed_silent").cloned()
-}
-
-#[test]
-fn a_seed_whose_id_was_taken_over_is_reported_with_both_addresses() {
-    let mut cluster = joining(2, &[address(1)], Fault::Refused);
-    start_namesake(&mut cluster);
-    cluster.pass(SECOND * 5);
-    for survivor in [0, 2] {
-        assert_eq!(takeovers(&mut cluster, survivor), [[address(1), address(2)]], "{survivor}");
-    }
-    cluster.pass(SECOND * 60);
-    let problem = silent_seed(&mut cluster).unwrap();
-    for part in [address(1).to_string(), address(2).to_string(), "cluster.node-id".into()] {
-        assert!(problem["hint"].to_string().contains(&part), "{problem}");
-    }
-}
-
-#[test]
-fn a_seed_whose_name_follows_it_to_a_new_address_is_not_a_problem() {
-    let mut cluster = joining(2, &[address(1)], Fault::Refused);
-    start_namesake(&mut cluster);
-    cluster.pass(SECOND * 40);
-    assert_eq!(silent_seed(&mut cluster), None);
-    cluster.nodes[0].resolve(|_| Ok(vec![address(2)]));
-    cluster.pass(SECOND * 40);
-    assert_eq!(silent_seed(&mut cluster), None);
-}
-
-#[test]
-fn a_restart_at_a_new_address_after_a_shutdown_is_not_a_takeover() {
-    let mut cluster = joining(2, &[address(1)], Fault::Refused);
-    cluster.nodes[1].drain();
-    cluster.pass(SECOND * 10);
-    start_namesake(&mut cluster);
-    cluster.pass(SECOND * 70);
-    assert!(takeovers(&mut cluster, 0).is_empty());
-    assert_eq!(silent_seed(&mut cluster), None);
 }

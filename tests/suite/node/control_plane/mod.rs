@@ -5,6 +5,7 @@ mod history;
 pub(super) mod isolation;
 mod join;
 mod known_nodes;
+mod node_ids;
 mod node_lifecycle;
 mod outdated_nodes;
 mod rebalance;

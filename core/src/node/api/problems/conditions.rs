@@ -9,7 +9,7 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::management::summarize;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::query::{Context, WorkerView};
-use crate::node::model::roster::{Absence, Takeover};
+use crate::node::model::roster::Absence;
 use serde::{Deserialize, Serialize};
 
 /// The conditions of one or more nodes, by name.
@@ -31,8 +31,6 @@ struct NodeConditions {
     rejecting_nodes: BTreeSet<String>,
     /// The entries of `cluster.join` at which no node answers.
     silent_seeds: Vec<String>,
-    /// The entries of `silent_seeds` whose node ID is now used at another address.
-    takeovers: BTreeMap<String, Takeover>,
     has_outdated_routes: bool,
     is_near_revocation_limit: bool,
 }
@@ -72,7 +70,6 @@ impl Conditions {
             let seeds =
                 roster.missing.iter().filter(|missing| missing.absence == Absence::SilentSeed);
             own.silent_seeds = seeds.map(|missing| missing.name.clone()).collect();
-            own.takeovers.clone_from(&roster.takeovers);
         }
         own.has_outdated_routes = node.has_outdated_routes;
         own.is_near_revocation_limit = node.is_near_revocation_limit;
@@ -84,7 +81,6 @@ impl Conditions {
         other.unreachable_nodes.truncate(NAMES_MAX);
         other.rejecting_nodes.retain(|node| other.unreachable_nodes.contains(node));
         other.silent_seeds.truncate(NAMES_MAX);
-        other.takeovers.retain(|seed, _| other.silent_seeds.contains(seed));
         let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
         own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
         own.tunnels = own.tunnels.saturating_add(other.tunnels);
@@ -112,8 +108,9 @@ impl Conditions {
             list.add(problem, AffectedResource::new("node", node));
         }
         for (seed, sources) in sources_by_seed {
-            let takeover = self.0.values().find_map(|conditions| conditions.takeovers.get(seed));
-            let problem = seed_problem(seed, &summarize(&sources), takeover);
+            let sources = summarize(&sources);
+            let message = format!("no node answers at this cluster.join entry of {sources}");
+            let problem = Problem::new(Kind::SeedSilent, message).with_hint(SEED_HINT);
             list.add(problem, AffectedResource::new("address", seed));
         }
     }
@@ -176,21 +173,6 @@ fn unreachable_problem(sources: &str, is_rejected: bool) -> Problem {
         );
         Problem::new(Kind::NodeUnreachable, message).with_hint(UNREACHABLE_HINT)
     }
-}
-
-/// Describes an entry in the `cluster.join` of `sources` at which no node answers.
-fn seed_problem(seed: &str, sources: &str, takeover: Option<&Takeover>) -> Problem {
-    let message = format!("no node answers at this cluster.join entry of {sources}");
-    let Some(Takeover { node, successor }) = takeover else {
-        return Problem::new(Kind::SeedSilent, message).with_hint(SEED_HINT);
-    };
-    let message = format!("{message} since the node ID {node} moved from {seed} to {successor}");
-    let hint = format!(
-        "if {seed} and {successor} are different nodes, give each node a unique cluster.node-id, \
-         and start the node at {seed} again; if the node has moved, run pico node forget {seed} on \
-         a node that has the entry, and update the entry"
-    );
-    Problem { hint: Some(hint.into()), ..Problem::new(Kind::SeedSilent, message) }
 }
 
 /// The number of broken tunnels that a few short-lived agents can explain.

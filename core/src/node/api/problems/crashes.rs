@@ -39,7 +39,8 @@ fn current_name<'a>(node: &NodeView<'a>, cx: &Context<'a>, name: &'a str) -> &'a
         return if node.config.is_single_server(node.cluster.peers) { cx.node_name } else { name };
     };
     let runs = gossip.members().chain([gossip.me()]).filter(|run| run.addr == crashed.addr);
-    runs.max_by_key(|run| (run.state.is_live(), run.generation)).map_or(name, |run| run.id.as_str())
+    runs.max_by_key(|run| (run.state.is_live(), run.started_ms()))
+        .map_or(name, |run| run.id.as_str())
 }
 
 /// The period in which crashes are counted.

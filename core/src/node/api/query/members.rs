@@ -75,7 +75,7 @@ impl Query for GossipQuery {
         let cluster = Cluster {
             name,
             boot: format_instance_id(me.boot),
-            generation: me.generation,
+            generation: me.started_ms(),
             incarnation: me.incarnation,
             state: me.state.name().into(),
             address: me.addr.to_string(),

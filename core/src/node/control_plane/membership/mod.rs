@@ -28,7 +28,7 @@ use crate::node::api::admin::{RequestId, Response};
 use crate::node::message::{Message, ToWorker};
 use crate::node::model::config::NodeConfig;
 use crate::node::model::directory_entry::{DirectoryDecoder, DirectoryEntry};
-use crate::node::model::roster::{SILENCE, Takeover};
+use crate::node::model::roster::SILENCE;
 use crate::protocols::http1::client;
 use crate::routing::{Peer, PeerHealth, Peers};
 use join::JoinLogCondition;
@@ -101,8 +101,6 @@ pub(super) enum Event {
     Ready,
     /// Another process uses this node's ID.
     DuplicateId,
-    /// An instance at another address has replaced a member that was considered live.
-    IdTakenOver { node: String, previous: SocketAddr, successor: SocketAddr },
     /// The node is required to join a cluster, but found no other node in time.
     JoinFailed,
     /// The node's departure has been announced to the cluster.
@@ -111,7 +109,8 @@ pub(super) enum Event {
 
 impl Membership {
     pub(super) fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
-        let gossip = config.gossip.clone();
+        let mut gossip = config.gossip.clone();
+        gossip.yield_to_running_instances();
         let limits = Arc::clone(&config.limits);
         let sync_timeout = gossip.timing.sync_timeout;
         let join_deadline = now + gossip.timing.catch_up;
@@ -304,11 +303,6 @@ impl Membership {
                         self.reunited_at = Some(now);
                     }
                     self.on_member_changed(&member, was_live);
-                    if member.state == State::Left
-                        && matches!(before, Some(State::Alive | State::Suspect))
-                    {
-                        events.extend(self.detect_takeover(now, &member));
-                    }
                     if member.state.is_live() && before == Some(State::Dead) {
                         self.reunited_at = Some(now);
                         self.reachability.on_return(now, member.boot);
@@ -331,12 +325,14 @@ impl Membership {
                         .any(|(_, entry)| matches!(entry, DirectoryEntry::Records(_, true)));
                     events.push(Event::DirectoriesChanged(entries));
                 }
-                gossip::Action::Ready { complete } if self.peers_have_records => {
-                    self.awaiting_records = Some(complete);
-                    events.push(Event::Records(records::Input::SummariesCurrent));
-                }
                 gossip::Action::Ready { complete } => {
-                    events.push(self.on_initial_sync_done(complete));
+                    self.gossip.claim_seniority();
+                    if self.peers_have_records {
+                        self.awaiting_records = Some(complete);
+                        events.push(Event::Records(records::Input::SummariesCurrent));
+                    } else {
+                        events.push(self.on_initial_sync_done(complete));
+                    }
                 }
                 gossip::Action::Missed { addr, why } => {
                     if let gossip::UnexpectedPeer::Outdated(node) = &why {
@@ -355,26 +351,8 @@ impl Membership {
                 gossip::Action::Left => events.push(Event::Left),
             }
         }
-        if let Some(displaced) = self.gossip.take_displaced() {
-            events.extend(self.detect_takeover(now, &displaced));
-        }
         self.flush(io);
         events
-    }
-
-    /// Checks whether a live instance at another address now has the ID of `member`, which was
-    /// considered live. A member that has shut down or was declared dead is replaced silently.
-    fn detect_takeover(&mut self, now: Instant, member: &gossip::Member) -> Option<Event> {
-        let me = self.gossip.me();
-        let holder = if member.id == me.id { me } else { self.gossip.last_of(&member.id)? };
-        if holder.addr == member.addr || !holder.state.is_live() {
-            return None;
-        }
-        let node = String::from(member.id.as_str());
-        let successor = holder.addr;
-        let takeover = Takeover { node: node.clone(), successor: successor.to_string() };
-        self.seeds.record_takeover(now, member.addr, member.boot, takeover);
-        Some(Event::IdTakenOver { node, previous: member.addr, successor })
     }
 
     /// Reports a refused node, at most once per [`gossip::QUIET`].

@@ -7,7 +7,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
 use crate::interface::log_event::{JoinError, LogEvent};
-use crate::node::model::roster::Takeover;
 
 /// The names in `cluster.join` and the addresses that they resolve to.
 #[derive(Default, Debug)]
@@ -23,20 +22,10 @@ pub(super) struct Seeds {
     /// Since when the attempts at each seed address have failed although a node could be running
     /// there. A refused connection shows that none is.
     doubtful_since: BTreeMap<SocketAddr, Instant>,
-    /// The `cluster.join` addresses whose node was replaced by one with the same ID elsewhere.
-    displaced: BTreeMap<SocketAddr, DisplacedSeed>,
     /// The seed addresses that [`Self::poll_untried`] has returned.
     probed: BTreeSet<SocketAddr>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     next_warning: Option<(Instant, Duration)>,
-}
-
-#[derive(Debug)]
-struct DisplacedSeed {
-    instance: InstanceId,
-    takeover: Takeover,
-    /// From when the address counts as a silent seed.
-    silent_from: Instant,
 }
 
 #[derive(Default, Debug)]
@@ -135,7 +124,6 @@ impl Seeds {
         self.responders.retain(|addr, _| all.contains(addr));
         self.known.retain(|addr| all.contains(addr));
         self.doubtful_since.retain(|addr, _| all.contains(addr));
-        self.displaced.retain(|addr, _| all.contains(addr));
         self.probed.retain(|addr| all.contains(addr));
         Some(all)
     }
@@ -155,8 +143,6 @@ impl Seeds {
     pub(super) fn record_responder(&mut self, addr: SocketAddr, instance: InstanceId) {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.responders.insert(addr, instance);
-            // The displaced instance may still respond before it exits.
-            self.displaced.retain(|at, seed| *at != addr || seed.instance == instance);
             self.doubtful_since.remove(&addr);
         }
     }
@@ -165,35 +151,8 @@ impl Seeds {
     pub(super) fn record_member(&mut self, addr: SocketAddr) {
         if self.names.iter().any(|name| name.addresses.contains(&addr)) {
             self.known.insert(addr);
-            self.displaced.remove(&addr);
             self.doubtful_since.remove(&addr);
         }
-    }
-
-    /// Records that the member `instance` at `addr` has lost its node ID. Gossip reports it
-    /// as having left, although nobody has shut it down.
-    pub(super) fn record_takeover(
-        &mut self,
-        now: Instant,
-        addr: SocketAddr,
-        instance: InstanceId,
-        takeover: Takeover,
-    ) {
-        let names = self.names.iter().filter(|name| name.addresses.contains(&addr));
-        // A name may soon resolve to the new address, as that of a replaced pod does.
-        let delay = |name: &SeedName| {
-            if name.host.parse::<IpAddr>().is_ok() { DEPARTURE_DELAY } else { RETURN_PERIOD }
-        };
-        if let Some(delay) = names.map(delay).min() {
-            let silent_from = now + delay;
-            self.displaced.insert(addr, DisplacedSeed { instance, takeover, silent_from });
-        }
-    }
-
-    /// Iterates over the seed addresses at which no node has answered since a takeover.
-    pub(super) fn takeovers(&self, now: Instant) -> impl Iterator<Item = (SocketAddr, &Takeover)> {
-        let silent = self.displaced.iter().filter(move |(_, seed)| seed.silent_from <= now);
-        silent.map(|(addr, seed)| (*addr, &seed.takeover))
     }
 
     /// Returns a seed address about which nothing is known yet. Each address is returned only once.
@@ -336,8 +295,6 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a seed that has left may be unreachable, as during a reboot. It exceeds the time in which
 /// a lookup drops the address of a replaced node.
 const RETURN_PERIOD: Duration = Duration::from_mins(1);
-/// How long a node that has moved is given to record the departure of its previous run.
-const DEPARTURE_DELAY: Duration = Duration::from_secs(10);
 /// The time after which a lookup without a result is repeated.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of unanswered lookups of a seed whose results are still accepted.

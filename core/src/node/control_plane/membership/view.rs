@@ -90,12 +90,6 @@ impl Membership {
         for addr in self.seeds.lost(now).filter(|addr| !is_live(*addr)) {
             roster.add_lost_seed(addr.to_string(), records);
         }
-        for (addr, takeover) in self.seeds.takeovers(now) {
-            if !is_live(addr) && addr != self.gossip.me().addr {
-                roster.add_lost_seed(addr.to_string(), records);
-                roster.takeovers.insert(addr.to_string(), takeover.clone());
-            }
-        }
         roster.is_isolated = !self.join_failures(now, records).is_empty();
         roster
     }

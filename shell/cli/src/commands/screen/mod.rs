@@ -77,7 +77,6 @@ macro_rules! unformatted_log_events {
             | LogEvent::Changed { .. }
             | LogEvent::LimitReached { .. }
             | LogEvent::StorageStalled
-            | LogEvent::NodeIdTakenOver { .. }
             | LogEvent::ProcessPaused { .. }
             | LogEvent::ForwardedRequestFailed { .. }
             | LogEvent::UsageFull
