@@ -12,6 +12,8 @@ pub enum ResourceLimit {
     Connections,
     /// A worker closes inactive connections at its connection limit.
     Evictions,
+    /// A worker closes or refuses tunnels whose endpoints another node serves.
+    SpareTunnels,
     /// A worker stops accepting until a TLS handshake ends.
     Handshakes,
     /// The process cannot open another socket.
@@ -54,9 +56,11 @@ impl ResourceLimit {
     /// Returns the setting that raises the limit. A fixed limit has a name with underscores instead.
     pub const fn key(self) -> &'static str {
         match self {
-            Self::Connections | Self::Evictions | Self::Handshakes | Self::UdpFlows => {
-                "proxy.limit.connections"
-            }
+            Self::Connections
+            | Self::Evictions
+            | Self::SpareTunnels
+            | Self::Handshakes
+            | Self::UdpFlows => "proxy.limit.connections",
             Self::Descriptors => "ulimit -n",
             Self::Memory => "memory-limit",
             Self::RequestHead => "proxy.limit.head",
@@ -81,6 +85,7 @@ impl ResourceLimit {
         match self {
             Self::Connections => "new connections were refused",
             Self::Evictions => "idle or stalled connections were closed to make room",
+            Self::SpareTunnels => "spare tunnels were closed or refused to leave room for clients",
             Self::Handshakes => "new connections had to wait for TLS handshakes in progress",
             Self::Descriptors => "connections failed for lack of file descriptors or memory",
             Self::Memory => "transfers were reset or refused because they buffer too much data",
@@ -103,7 +108,7 @@ impl ResourceLimit {
     /// Returns advice for the operator.
     pub const fn remedy(self) -> &'static str {
         match self {
-            Self::Connections | Self::Evictions | Self::Handshakes => {
+            Self::Connections | Self::Evictions | Self::SpareTunnels | Self::Handshakes => {
                 "raise proxy.limit.connections and ulimit -n, which caps it, or add nodes"
             }
             Self::Descriptors => "raise ulimit -n, or LimitNOFILE under systemd",

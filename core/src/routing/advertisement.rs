@@ -14,6 +14,8 @@ pub struct TunnelState {
     /// Whether the agent is paused, or its service is unhealthy.
     pub(crate) health: AgentState,
     pub(crate) is_silent: bool,
+    /// Whether the agent has been asked to move the tunnel.
+    pub(crate) is_moving: bool,
     pub(crate) distance: AgentDistance,
     pub(crate) protection: Protection,
     pub(crate) declaration: Option<Declaration>,
@@ -33,6 +35,8 @@ pub struct Advertisement {
     pub(crate) available: Option<u8>,
     /// The number of tunnels that are available and respond, if any tunnel is silent.
     pub(crate) responsive: Option<u8>,
+    /// Whether all tunnels that are available and respond are about to move.
+    pub(crate) is_moving: bool,
     /// The distance of the nearest agent that is available and responds.
     pub(crate) distance: AgentDistance,
     /// The widest declaration of the agents (`spec/precedence.md`).
@@ -95,6 +99,7 @@ impl Advertisement {
         Self {
             available: (state.health != AgentState::Available).then_some(0),
             responsive: state.is_silent.then_some(0),
+            is_moving: state.is_moving,
             distance: state.distance,
             declaration: state.declaration,
             protection: None,
@@ -127,6 +132,7 @@ impl Advertisement {
                 if responsive == 0 || tunnel.distance < node.distance {
                     node.distance = tunnel.distance;
                 }
+                node.is_moving = tunnel.is_moving && (responsive == 0 || node.is_moving);
                 responsive = responsive.saturating_add(1);
             }
         }
@@ -151,6 +157,15 @@ impl Advertisement {
         self.responsive.map_or(available, |count| available.min(count.into()))
     }
 
+    /// Returns whether a node's tunnels can take the calls of the tunnel with this `state`. They
+    /// cannot if that tunnel would put them on standby, or would admit clients that they do not.
+    pub(crate) fn can_replace(self, state: &TunnelState) -> bool {
+        self.responsive_of(1) > 0
+            && !self.is_moving
+            && self.protection.unwrap_or_default() >= state.protection
+            && self.declaration >= state.declaration
+    }
+
     /// Returns `true` if at least one tunnel is available.
     pub(crate) fn is_available(self) -> bool {
         self.available != Some(0)
@@ -173,11 +188,12 @@ mod tests {
             TunnelState { health: AgentState::Paused, ..at(0) },
             TunnelState { is_silent: true, ..at(1) },
             TunnelState { declaration: Some(Declaration::Public), ..at(8) },
-            TunnelState { declaration: Some(Declaration::Networks), ..at(4) },
+            TunnelState { declaration: Some(Declaration::Networks), is_moving: true, ..at(4) },
         ];
         let expected = Advertisement {
             available: Some(3),
             responsive: Some(2),
+            is_moving: false,
             distance: AgentDistance(4),
             declaration: Some(Declaration::Public),
             protection: None,

@@ -77,7 +77,7 @@ impl LoadTag {
         Self { stage: Stage::Session, ..self }
     }
 
-    pub(super) fn is_session(self) -> bool {
+    pub(crate) fn is_session(self) -> bool {
         self.stage == Stage::Session
     }
 

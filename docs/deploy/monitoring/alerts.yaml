@@ -214,7 +214,7 @@ groups:
         # to their owners, unless they fail enough requests for PicoRequestsFail.
         expr: |
           max by (job, kind) (pico_problems{
-            kind=~"seed_silent|rules_missing|usage_full|restart_needed|objects_not_enforced|port_unavailable|port_contested|denylist_empty"
+            kind=~"seed_silent|rules_missing|connections_full|usage_full|restart_needed|objects_not_enforced|port_unavailable|port_contested|denylist_empty"
           })
         for: 15m
         labels: { severity: ticket }

@@ -225,6 +225,7 @@ impl Config {
             ("window-bytes", shape.window_bytes != usual.window_bytes),
             ("outbox-bytes", shape.outbox_bytes != usual.outbox_bytes),
             ("memory-limit", shape.memory_limit != usual.memory_limit),
+            ("connections", shape.connections != usual.connections),
             ("quotas", !shape.quotas.is_empty()),
         ];
         if let Some((key, _)) = conflicts.iter().find(|(_, is_set)| *is_set) {

@@ -122,6 +122,8 @@ pub struct Shape {
     /// The timeout for a response, a body or a write that makes no progress. Pico's defaults are
     /// minutes long, so simulated clients would give up first.
     pub http_timeout: Span,
+    /// The maximum number of connections of each worker.
+    pub connections: usize,
     /// The maximum number of concurrent calls on a tunnel or link.
     pub streams: usize,
     /// The initial flow-control credit of a stream, in bytes.
@@ -226,6 +228,7 @@ impl Default for Shape {
             window_bytes: 64 * 1024,
             outbox_bytes: 256 * 1024,
             memory_limit: 0,
+            connections: pico_core::Limits::default().connections,
             join: Join::First,
             gossip_only: false,
             name_bytes: 0,

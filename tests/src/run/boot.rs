@@ -395,6 +395,7 @@ impl Run {
             stall_timeout: timeout,
             write_timeout: timeout,
             idle_timeout: Duration::from_mins(5),
+            connections: shape.connections,
             streams: shape.streams,
             window_bytes: shape.window_bytes,
             outbox_bytes: shape.outbox_bytes,

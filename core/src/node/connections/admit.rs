@@ -233,8 +233,9 @@ pub(in crate::node) fn reject_reserved(endpoint: EndpointId) -> Result<EndpointI
 ///
 /// Returns `Ok(true)` if the connection exceeds the limit and gets an error response, and `Err` if
 /// it must be dropped without a response. Admin connections are never dropped, so that operators
-/// can diagnose the overload. If callers have taken all connections, a few agents and nodes are
-/// still served, because otherwise the callers might have no upstream.
+/// can diagnose the overload. If callers have taken all connections, a few agents are
+/// still served, because otherwise the callers might have no upstream. A few nodes always are,
+/// because a new node cannot relieve a full one until it has joined.
 pub(in crate::node) fn check_connection_limit(
     others: usize,
     callers: usize,
@@ -242,14 +243,14 @@ pub(in crate::node) fn check_connection_limit(
     limits: &Limits,
 ) -> Result<bool, Reason> {
     let (answered, served) = match port {
-        Port::Upstream => (OVERFLOW_CONNECTIONS, OVERFLOW_CONNECTIONS),
+        Port::Upstream => (OVERFLOW_CONNECTIONS, callers.min(OVERFLOW_CONNECTIONS)),
         Port::Gossip => (OVERFLOW_CONNECTIONS * 3 / 4, OVERFLOW_CONNECTIONS * 5 / 8),
         Port::Proxy | Port::Redirect | Port::Admin => (OVERFLOW_CONNECTIONS / 2, 0),
     };
     if others >= limits.connections.saturating_add(answered) && port != Port::Admin {
         return Err(Reason::Overloaded);
     }
-    Ok(others >= limits.connections.saturating_add(callers.min(served)))
+    Ok(others >= limits.connections.saturating_add(served))
 }
 
 /// The number of connections above the limit that get an error response instead of being dropped.

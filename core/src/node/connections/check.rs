@@ -27,6 +27,8 @@ pub(in crate::node) enum Check {
     RateLimit(u64, IpAddr),
     /// Respond to the request with this serial number with whether this endpoint has an upstream.
     EndpointOnline(u64, EndpointId),
+    /// Decide whether a worker near its connection limit has room for this new tunnel.
+    TunnelRoom,
     /// Reserve these quota units for a new tunnel of this endpoint. A plain name is charged to
     /// this tenant.
     TunnelQuota(RouteKey, Vec<Claim>, Option<Arc<str>>),
@@ -60,7 +62,8 @@ pub(in crate::node) enum LoginStep {
 pub(in crate::node) enum Decision {
     /// Whether the request with this serial number, or a new tunnel, is within all limits.
     Quota(u64, Result<(), Limit>),
-    /// The rate limits of the request with this serial number could not be checked in time.
+    /// The request with this serial number gets no room in time: the worker is full, or its rate
+    /// limits could not be checked.
     TimedOut(u64),
     /// What this token allows on this port. It applies to all requests that present the token.
     Token((Port, Token), Result<Access, TokenError>),

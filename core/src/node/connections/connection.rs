@@ -171,7 +171,7 @@ pub(in crate::node) trait Connection {
         None
     }
 
-    /// Closes an [inactive](Self::eviction_eligibility) connection to free a slot for a new one.
+    /// Closes the connection at once, to free a slot for a new one.
     fn evict(&mut self, _now: Instant) {}
 
     /// Adds the data that the connection holds to `buffers`, for the memory budget.

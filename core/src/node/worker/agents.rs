@@ -1,6 +1,7 @@
 //! Registers, moves and removes a worker's tunnels, including shortcuts.
 
 use super::connections::Kind;
+use super::limiter::Limiter;
 use super::reporter::Count;
 use super::shedder::Relief;
 use super::{Worker, tunnels};
@@ -22,6 +23,8 @@ impl Worker {
     /// port.
     pub(super) fn register_agent(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
         let admission = Admission::new(false, &self.io.config, &self.io.snapshot);
+        let is_crowded = Limiter::is_crowded(&self.io, self.conns.len());
+        self.limiter.take_provisional(conn);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted_count += 1;
@@ -29,6 +32,7 @@ impl Worker {
         let (peer, http) = client.take_parts();
         let seed = self.io.seed.fork_at("upstream", self.accepted_count);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
+        agent.needs_room_check = is_crowded;
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.authorizer.index_holder(conn, &entry.kind, None);

@@ -26,6 +26,11 @@ impl Worker {
     /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<TokenName>) {
         if self.conns.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
+            if self.limiter.take_provisional(pending.call.conn)
+                && !self.make_room_for_call(&pending)
+            {
+                return;
+            }
             self.check_rates(RateCheck::for_call(&self.io, pending, token));
         } else {
             self.route_call(pending, false);

@@ -113,6 +113,7 @@ impl Worker {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
                 self.deliver_reply((conn, Some(serial)), local_response::plain_text(status, ""));
             }
+            Check::TunnelRoom => self.check_room_for_tunnel(conn),
             Check::TunnelQuota(key, claims, plain_name_user) => {
                 if let Some(entry) = self.conns.get_mut(conn) {
                     let state = &mut entry.quota_state;

@@ -2,7 +2,7 @@
 
 use super::Worker;
 use super::connections::{Kind, QuotaState};
-use super::limiter::{Eviction, Limiter, Reservation, Wait};
+use super::limiter::{Eviction, Limiter, Occupancy, Reservation, Wait};
 use super::reporter::Count;
 use super::udp_flows::FlowAdmission;
 use crate::access::quotas::{Limit, LimitExceeded};
@@ -19,7 +19,7 @@ use crate::node::connections::check::Decision;
 use crate::node::connections::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::connections::tunnel::inbound::InboundLink;
-use crate::node::message::CallId;
+use crate::node::message::{CallId, PendingCall};
 use crate::protocols::http1::server::Request;
 use crate::routing::EndpointId;
 
@@ -28,7 +28,8 @@ impl Worker {
         let accepting = self.next_connection_info.take().filter(|(id, _)| *id == conn);
         let info = accepting.map(|(_, info)| *info).unwrap_or_default();
         self.make_room(port);
-        let verdict = Limiter::check_connection(&self.io, &self.conns, port);
+        let worker = Occupancy { io: &self.io, conns: &self.conns, router: &self.router };
+        let verdict = self.limiter.check_connection(&worker, conn, port, info.is_udp);
         if verdict != Ok(false) && port != Port::Admin {
             self.report_limit(ResourceLimit::Connections, None);
         }
@@ -181,6 +182,7 @@ impl Worker {
             self.forget_udp_flow(conn);
         }
         self.authorizer.remove_connection(conn);
+        self.limiter.take_provisional(conn);
         self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.remove(link.instance_id(), conn);
@@ -219,7 +221,9 @@ impl Worker {
             }
             Port::Upstream => {
                 let seed = self.io.seed.fork_at("upstream", self.accepted_count);
-                Kind::Agent(Box::new(AgentConnection::new(now, peer, seed, admission)))
+                let mut agent = AgentConnection::new(now, peer, seed, admission);
+                agent.needs_room_check = Limiter::is_crowded(&self.io, self.conns.len() + 1);
+                Kind::Agent(Box::new(agent))
             }
             Port::Admin => {
                 let admin = AdminConnection::new(
@@ -250,21 +254,70 @@ impl Worker {
 
     /// Evicts connections to make room for a new one on `port`, as far as that is possible.
     fn make_room(&mut self, port: Port) {
-        let now = self.io.now();
-        while let Some(eviction) =
-            self.limiter.next_eviction(&self.io, &self.conns, &mut self.udp_flows, port)
+        loop {
+            let worker = Occupancy { io: &self.io, conns: &self.conns, router: &self.router };
+            match self.limiter.next_eviction(&worker, &mut self.udp_flows, port) {
+                Some(eviction) => self.evict(eviction),
+                None => return,
+            }
+        }
+    }
+
+    /// Evicts an idle session for the first call of a provisionally admitted client, or else refuses
+    /// that call. Returns whether the call may proceed.
+    #[cold]
+    pub(super) fn make_room_for_call(&mut self, pending: &PendingCall) -> bool {
+        // A client can make up any number of names, none of which holds a connection.
+        if self.conns.len() <= self.io.config.limits.connections
+            || !self.router.is_online(&pending.endpoint)
         {
-            match eviction {
-                Eviction::Flow(conn) => self.end_udp_flow(conn),
-                Eviction::Connection(conn) => {
-                    if let Some(entry) = self.conns.get_mut(conn) {
-                        entry.connection_mut().evict(now);
-                    }
-                    self.poll_connection(conn);
+            return true;
+        }
+        let worker = Occupancy { io: &self.io, conns: &self.conns, router: &self.router };
+        if let Some(session) = self.limiter.session_to_evict(&worker, &pending.endpoint.id) {
+            self.evict(Eviction::Connection(session));
+            return true;
+        }
+        self.report_limit(ResourceLimit::Connections, None);
+        let CallId { conn, serial, .. } = pending.call;
+        self.request_reconnect(conn);
+        self.conns.deliver_decision(&self.io, conn, &Decision::TimedOut(serial));
+        false
+    }
+
+    /// Decides whether a crowded worker has room for the tunnel that `conn` registers.
+    pub(super) fn check_room_for_tunnel(&mut self, conn: ConnId) {
+        let Some(tunnel) = self.conns.agent(conn).and_then(AgentConnection::profile) else {
+            return;
+        };
+        let worker = Occupancy { io: &self.io, conns: &self.conns, router: &self.router };
+        let has_room = self.limiter.admits_tunnel(&worker, &tunnel);
+        if !has_room {
+            self.report_limit(ResourceLimit::SpareTunnels, None);
+        }
+        self.conns.with_agent(&self.io, conn, |agent, now| agent.on_room_checked(now, has_room));
+    }
+
+    fn evict(&mut self, eviction: Eviction) {
+        let limit = match eviction {
+            Eviction::Spare(_) | Eviction::Move(_) => ResourceLimit::SpareTunnels,
+            Eviction::Flow(_) | Eviction::Connection(_) => ResourceLimit::Evictions,
+        };
+        match eviction {
+            Eviction::Spare(conn) | Eviction::Connection(conn) => {
+                if let Some(entry) = self.conns.get_mut(conn) {
+                    entry.connection_mut().evict(self.io.now());
+                }
+                self.poll_connection(conn);
+            }
+            Eviction::Move(tunnels) => {
+                for conn in tunnels {
+                    self.ask_to_move(conn);
                 }
             }
-            self.report_limit(ResourceLimit::Evictions, None);
+            Eviction::Flow(conn) => self.end_udp_flow(conn),
         }
+        self.report_limit(limit, None);
     }
 
     fn admit_udp_flow(&mut self, conn: ConnId, peer: IpAddr, endpoint: &EndpointId) {

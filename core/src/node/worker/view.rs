@@ -56,6 +56,10 @@ impl WorkerView for Worker {
         counters
     }
 
+    fn connection_count(&self) -> u64 {
+        to_u64(self.conns.len())
+    }
+
     fn serving_tunnel_count(&self) -> u64 {
         to_u64(self.tunnels.serving_count())
     }

@@ -364,6 +364,11 @@ impl Call {
         matches!(self.stage, Stage::InFlight(_))
     }
 
+    /// Returns when the call became a session, unless it is a request or a UDP flow.
+    pub(crate) fn session_began_at(&self) -> Option<Instant> {
+        self.stats.responded_at.filter(|_| self.load_tag.is_session() && !self.record.is_udp)
+    }
+
     /// Returns whether the call is in flight and has no final response yet.
     pub(crate) fn awaits_response(&self) -> bool {
         matches!(self.stage, Stage::InFlight(_))

@@ -72,8 +72,8 @@ pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
         }
         DisconnectReason::Status(429) => {
             "the server returned 429: this address, token, endpoint or tenant has reached its \
-             quota of tunnels or endpoints; close other tunnels, or raise the server's upstream.quota settings or \
-             the tenant's limits"
+             quota of tunnels or endpoints, or the node has no room for a spare tunnel; close other \
+             tunnels, or raise the limit that pico status names"
                 .into()
         }
         DisconnectReason::Status(status) => format!("the server returned {status}"),

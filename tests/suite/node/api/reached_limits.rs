@@ -79,7 +79,9 @@ fn refused_connections_are_an_error_and_evicted_ones_a_warning() {
         let last = rig.accept(0, Port::Proxy);
         assert_eq!(logged(&mut rig), ["proxy.limit.connections"]);
         rig.lose(last);
-        rig.lose(clients[1]);
+        for client in clients {
+            rig.lose(client);
+        }
         let (_, body) = get(&mut rig, "/status/problems");
         assert_eq!(lines(&body), ["limit_reached proxy.limit.connections n0"]);
         assert_eq!(body["problems"][0]["severity"], severity);

@@ -202,13 +202,13 @@ fn unfinished_gossip_sync_times_out() {
 }
 
 #[test]
-fn full_node_answers_gossip_syncs_if_filled_by_clients_but_not_by_agents() {
-    for (port, answer) in [(Port::Proxy, "HTTP/1.1 200 "), (Port::Upstream, "\"overloaded\"")] {
+fn full_node_answers_gossip_syncs_whether_filled_by_clients_or_by_agents() {
+    for port in [Port::Proxy, Port::Upstream] {
         let mut rig = Rig::with(1, limited(Limits { connections: 1, ..Limits::default() }));
         let busy = rig.accept(0, port);
         rig.receive(busy, b"GET ");
         let (_, text) = consult(&mut rig);
-        assert!(text.contains(answer), "{text}");
+        assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
     }
 }
 

@@ -200,7 +200,8 @@ fn client_gets_503_overloaded_when_the_peer_node_is_full() {
     let limits = Limits { connections: 0, ..Limits::default() }.into();
     let mut full = Rig::numbered(1, 1, |config| config.limits = limits);
     let (mut c, client, at, asked) = dialing();
-    let there = full.accept(0, Port::Gossip);
+    // A full node still serves 40 connections of other nodes.
+    let [.., there] = [(); 41].map(|()| full.accept(0, Port::Gossip));
     full.receive(there, asked.as_bytes());
     c.nodes[0].receive(at, full.text(there).as_bytes());
     c.await_routes();

@@ -1,6 +1,7 @@
 //! A worker at its connection limit: which connections it evicts, and which it always admits.
 
-use crate::node::kit::{Agent, At, Rig, data};
+use crate::node::connections::tcp;
+use crate::node::kit::{Agent, At, Rig, data, publish_tcp};
 use pico_core::host::Port;
 use pico_core::rpc::StreamEvent;
 use pico_core::{Limits, Reason};
@@ -15,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Creates a node with one agent and capacity for `clients` client connections.
 fn node(clients: usize) -> (Rig, Agent) {
     let limits = Arc::new(Limits { connections: clients + 1, ..Limits::default() });
-    let mut rig = Rig::with(1, |config| config.limits = limits);
+    let mut rig = Rig::with(1, |config| config.limits = limits).reconfigured(publish_tcp);
     let agent = Agent::online(&mut rig, 0, "a");
     (rig, agent)
 }
@@ -145,4 +146,98 @@ fn failed_eviction_scan_of_many_connections_is_not_repeated_immediately() {
     }
     rig.pass(half);
     assert_eq!(newcomer(&mut rig, &mut agent, &silent), silent[..1]);
+}
+
+const GET_B: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: b\r\n\r\n";
+
+fn event_stream(rig: &mut Rig, agent: &mut Agent, request: &str) -> At {
+    let client = rig.ask(0, request);
+    let (stream, _) = agent.called(rig);
+    agent.respond(rig, stream, &[("content-type", "text/event-stream")], false);
+    client
+}
+
+fn websocket(rig: &mut Rig, agent: &mut Agent) -> At {
+    let upgrade = "\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
+    let client = rig.ask(0, &GET.replace("\r\n\r\n", upgrade));
+    let (stream, _) = agent.called(rig);
+    agent.interim(rig, stream, 101, &[("upgrade", "websocket")]);
+    client
+}
+
+fn tcp_connection(rig: &mut Rig, agent: &mut Agent) -> At {
+    let client = tcp::direct(rig);
+    tcp::accept(rig, agent);
+    client
+}
+
+#[test]
+fn idle_sessions_of_the_largest_tenant_give_way_to_other_tenants_only() {
+    type Open = fn(&mut Rig, &mut Agent) -> At;
+    let kinds: [(bool, Open); 3] = [
+        (false, websocket),
+        (false, |rig, agent| event_stream(rig, agent, GET)),
+        (true, tcp_connection),
+    ];
+    for (is_tcp, open) in kinds {
+        let (mut rig, mut http) = node(9);
+        let mut raw = Agent::online(&mut rig, 0, "a/tcp");
+        let mut small = Agent::online(&mut rig, 0, "b");
+        let oldest = event_stream(&mut rig, &mut small, GET_B);
+        let sessions = [(); 6].map(|()| {
+            rig.pass(SECOND / 10);
+            open(&mut rig, if is_tcp { &mut raw } else { &mut http })
+        });
+        rig.pass(SECOND);
+        let own = rig.ask(0, GET);
+        let text = rig.text(own).to_lowercase();
+        assert!(text.starts_with("http/1.1 503 ") && text.contains("connection: close"), "{text}");
+        rig.lose(own);
+        for (evicted, session) in sessions[..3].iter().enumerate() {
+            assert!(!rig.closed.contains(session));
+            let client = rig.ask(0, GET_B);
+            // With three connections against four, the tenants are as equal as they can be.
+            let is_served = evicted < 2;
+            assert_eq!(rig.text(client).is_empty(), is_served);
+            assert_eq!(rig.closed.contains(session), is_served);
+        }
+        assert!(!rig.closed.contains(&oldest));
+    }
+}
+
+#[test]
+fn burst_of_clients_and_agents_displaces_idle_sessions_and_not_each_other() {
+    let (mut rig, mut large) = node(200);
+    let mut small = Agent::online(&mut rig, 0, "b");
+    for _ in 0..195 {
+        websocket(&mut rig, &mut large);
+    }
+    rig.pass(SECOND);
+    for client in [(); 50].map(|()| rig.accept(0, Port::Proxy)) {
+        rig.receive(client, GET_B.as_bytes());
+        small.called(&mut rig);
+    }
+    rig.pass(SECOND / 100);
+    for number in 0..30 {
+        Agent::online(&mut rig, 0, &format!("new{number}"));
+    }
+    rig.ask(0, GET_B);
+    small.called(&mut rig);
+}
+
+#[test]
+fn sessions_stay_if_they_are_active_or_belong_to_a_much_smaller_tenant() {
+    let (mut rig, mut large) = node(11);
+    let mut small = Agent::online(&mut rig, 0, "b");
+    let _newcomer = Agent::online(&mut rig, 0, "c");
+    for _ in 0..2 {
+        event_stream(&mut rig, &mut small, GET_B);
+    }
+    let active = [(); 7].map(|()| websocket(&mut rig, &mut large));
+    rig.pass(SECOND);
+    for client in active {
+        rig.receive(client, b"ping");
+    }
+    let late = rig.ask(0, &GET.replace(": a", ": c"));
+    assert!(rig.text(late).starts_with("HTTP/1.1 503 ") && rig.closed.is_empty());
 }

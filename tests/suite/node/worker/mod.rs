@@ -19,6 +19,7 @@ mod precedence;
 mod quotas;
 mod shed;
 mod shortcuts;
+mod spares;
 mod stale_routes;
 mod stalled_threads;
 mod tokens;

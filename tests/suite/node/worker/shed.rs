@@ -11,7 +11,7 @@ use pico_core::rpc;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
-fn shed(rig: &mut Rig, agents: &mut [Agent], count: u64) -> usize {
+pub(super) fn shed(rig: &mut Rig, agents: &mut [Agent], count: u64) -> usize {
     rig.write_to(Address::Worker(WorkerId(0)), Message::Worker(ToWorker::ShedAgents(count)));
     for agent in agents.iter_mut() {
         agent.pump(rig);

@@ -3,7 +3,7 @@
 use super::limits::RecentHits;
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::basics::varint::to_usize;
+use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::management::summarize;
@@ -21,6 +21,9 @@ pub(super) struct Conditions(BTreeMap<String, NodeConditions>);
 struct NodeConditions {
     responding_workers: u16,
     has_stuck_worker: bool,
+    connections: u64,
+    /// The sum of the workers' connection limits.
+    connection_limit: u64,
     tunnels: u64,
     lost_tunnels: u64,
     /// The ages of the losses in seconds, with the number of each age.
@@ -40,6 +43,7 @@ impl Conditions {
         let losses = worker.lost_tunnels();
         let conditions = NodeConditions {
             responding_workers: 1,
+            connections: worker.connection_count(),
             tunnels: worker.serving_tunnel_count(),
             lost_tunnels: losses.iter().map(|(_, count)| count).sum(),
             losses_by_age: losses.iter().map(|(age, count)| (age.as_secs(), *count)).collect(),
@@ -57,6 +61,8 @@ impl Conditions {
     ) {
         let own = self.0.entry(cx.node_name.into()).or_default();
         own.has_stuck_worker = node.is_ready() && own.responding_workers < node.config.workers;
+        own.connection_limit =
+            to_u64(node.config.limits.connections).saturating_mul(node.config.workers.into());
         let roster = &node.cluster.roster;
         let unreachable =
             roster.silent(cx.now).filter(|missing| missing.absence == Absence::Unreachable);
@@ -83,6 +89,7 @@ impl Conditions {
         other.silent_seeds.truncate(NAMES_MAX);
         let Some(own) = self.0.get_mut(&name) else { return drop(self.0.insert(name, other)) };
         own.responding_workers = own.responding_workers.saturating_add(other.responding_workers);
+        own.connections = own.connections.saturating_add(other.connections);
         own.tunnels = own.tunnels.saturating_add(other.tunnels);
         own.lost_tunnels = own.lost_tunnels.saturating_add(other.lost_tunnels);
         own.losses_by_age.append(&mut other.losses_by_age);
@@ -143,6 +150,11 @@ impl NodeConditions {
         {
             let message = "agents keep losing their tunnels";
             problems.push(Problem::new(Kind::TunnelsCut, message).with_hint(TUNNELS_HINT));
+        }
+        if self.connections > self.connection_limit - self.connection_limit / 5 {
+            let message = "the node uses more than 80% of its connection limit";
+            let hint = ResourceLimit::Connections.remedy();
+            problems.push(Problem::new(Kind::ConnectionsFull, message).with_hint(hint));
         }
         if self.has_outdated_routes {
             let message = "the node has been missing changes of the other nodes' endpoints";

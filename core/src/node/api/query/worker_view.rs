@@ -23,6 +23,9 @@ pub(crate) trait WorkerView {
     /// Returns a snapshot of the worker's metrics.
     fn counters(&self) -> Counters;
 
+    /// Returns the number of connections that count toward the connection limit.
+    fn connection_count(&self) -> u64;
+
     /// Returns the number of tunnels that serve an endpoint.
     fn serving_tunnel_count(&self) -> u64;
 

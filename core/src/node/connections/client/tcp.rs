@@ -395,6 +395,10 @@ impl Connection for TcpConnection {
     }
 
     fn shed_buffer(&mut self, now: Instant, _owner: BufferOwner) {
+        self.evict(now);
+    }
+
+    fn evict(&mut self, now: Instant) {
         self.client.clock.advance(now);
         if !self.is_closed() {
             self.reset_resumable(ResumeReason::PeerDisconnected.to_wire());

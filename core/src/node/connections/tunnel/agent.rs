@@ -5,6 +5,7 @@ mod calls;
 mod history;
 mod lease;
 mod opening;
+mod room;
 mod silence;
 mod udp_streams;
 
@@ -39,6 +40,7 @@ use crate::protocols::protection::{AccessReport, Restriction};
 use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, outage_grace::OutageGrace, stage::Stage};
 use crate::routing::{AgentState, EndpointId, RouteKey};
+pub(in crate::node) use room::TunnelProfile;
 use udp_streams::UdpStreams;
 
 /// The server side of an agent's connection.
@@ -52,6 +54,8 @@ pub(in crate::node) struct AgentConnection {
     streams: Streams,
     udp_streams: UdpStreams,
     pub(in crate::node) outage_grace: OutageGrace,
+    /// Whether the worker is near its connection limit, and must decide on the registration.
+    pub(in crate::node) needs_room_check: bool,
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
@@ -64,7 +68,7 @@ pub(in crate::node) struct AgentConnection {
 enum PendingCheck {
     /// The verifier is checking this token.
     Token(AdmittedRegistration, Token),
-    /// The control plane is checking the token and endpoint quotas.
+    /// The worker is checking its room, or the control plane the token and endpoint quotas.
     Quotas(AdmittedRegistration),
 }
 
@@ -83,6 +87,7 @@ impl AgentConnection {
             streams: Streams::default(),
             udp_streams: UdpStreams::default(),
             outage_grace: OutageGrace::default(),
+            needs_room_check: false,
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
@@ -116,6 +121,11 @@ impl AgentConnection {
             && let Some(registration) = &mut self.registration
         {
             registration.asked_to_move = true;
+            // Other nodes must stop relying on this tunnel. They rely on no tunnel of a draining node.
+            if registration.is_serving && !self.admission.is_draining() {
+                registration.origin.state.is_moving = true;
+                self.actions.push_back(registration.state_report());
+            }
             self.stage.handle_rpc_input(now, rpc::Input::Drain);
         }
     }
@@ -509,8 +519,14 @@ impl Connection for AgentConnection {
         }
     }
 
-    fn evict(&mut self, _now: Instant) {
-        self.close(Reason::Overloaded);
+    fn evict(&mut self, now: Instant) {
+        if !self.stage.is_open() {
+            return self.close(Reason::Overloaded);
+        }
+        // The tunnel still delivers what it has received, but cannot wait for a closing handshake.
+        let now = self.clock.advance(now);
+        self.stage.close(now, Reason::Overloaded);
+        self.stage.on_socket_event(now, Event::Lost(Fault::Reset));
     }
 
     fn request_reconnect(&mut self, now: Instant) {

@@ -35,6 +35,11 @@ const FIELDS: &[Field] = &[
         read: |to, weight| to.responsive = weight.checked_sub(1),
     },
     Field {
+        prefix: "~mv.",
+        write: |from| from.is_moving.into(),
+        read: |to, weight| to.is_moving = weight > 0,
+    },
+    Field {
         prefix: "~ms.",
         write: |from| from.distance.0.into(),
         read: |to, weight| to.distance = AgentDistance(weight),
@@ -248,6 +253,7 @@ mod tests {
         for (entry, name, weight) in [
             (entry("~tcp~a", |to| to.available = Some(0)), "~up.~tcp~a", 1),
             (entry("a", |to| to.responsive = Some(1)), "~ok.a", 2),
+            (entry("a", |to| to.is_moving = true), "~mv.a", 1),
             (entry("a", |to| to.distance = AgentDistance(8)), "~ms.a", 8),
             (protection(Protection::Unspecified), "~pw.a", 1),
             (protection(Protection::Password), "~pw.a", 2),

@@ -7,6 +7,8 @@
 
 mod eviction;
 mod rates;
+mod sessions;
+mod spares;
 #[cfg(test)]
 mod tests;
 mod waits;
@@ -17,6 +19,7 @@ pub(super) use waits::{DECISION_TIMEOUT, Wait};
 use super::connections::{Connections, QuotaState};
 use super::earlier;
 use super::io::Io;
+use super::router::Router;
 use super::shaper::Shaper;
 use super::udp_flows::UdpFlows;
 use crate::access::quotas::{
@@ -28,12 +31,16 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
+use crate::basics::varint::to_u64;
 use crate::interface::host::Port;
 use crate::node::connections::admit::{self, OVERFLOW_CONNECTIONS};
+use crate::node::connections::tunnel::agent::TunnelProfile;
 use crate::node::message::{CallId, ToControlPlane};
-use crate::routing::RouteKey;
+use crate::routing::{EndpointId, RouteKey};
 use eviction::{EvictionCandidates, EvictionOrder};
 use rates::DeferredRequests;
+use sessions::IdleSessions;
+use spares::Spares;
 
 /// The state of these limits in one worker.
 #[derive(Debug)]
@@ -42,14 +49,28 @@ pub(super) struct Limiter {
     deferred: DeferredRequests,
     /// The waits in progress, each with its deadline.
     waits: TimerQueue<Wait>,
+    spares: Spares,
     eviction_candidates: EvictionCandidates,
+    sessions: IdleSessions,
+    /// The clients that were accepted beyond the connection limit, until their first call.
+    provisional: BTreeSet<ConnId>,
     /// The data that the connections hold, for the memory budget.
     ledger: Ledger<ConnId>,
 }
 
+/// The parts of a worker that determine what can give way at the connection limit.
+pub(super) struct Occupancy<'a> {
+    pub(super) io: &'a Io,
+    pub(super) conns: &'a Connections,
+    pub(super) router: &'a Router,
+}
+
 /// What makes room for a new connection at the connection limit.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Debug)]
 pub(super) enum Eviction {
+    Spare(ConnId),
+    /// Ask the agents of these tunnels to move, which makes room only for later connections.
+    Move(Vec<ConnId>),
     Flow(ConnId),
     Connection(ConnId),
 }
@@ -72,7 +93,10 @@ impl Limiter {
             rates: Rates::default(),
             deferred: DeferredRequests::default(),
             waits: TimerQueue::new(),
+            spares: Spares::default(),
             eviction_candidates: EvictionCandidates::default(),
+            sessions: IdleSessions::default(),
+            provisional: BTreeSet::new(),
             ledger: Ledger::new(io.now(), &io.config.memory),
         }
     }
@@ -236,38 +260,91 @@ impl Limiter {
 impl Limiter {
     /// Returns what to evict next to make room for a new connection on `port`, if anything.
     ///
-    /// Closing an idle connection loses nothing, and resetting a stalled one loses its requests.
-    /// UDP flows rank in between.
+    /// Closing a spare tunnel or an idle connection loses nothing, and resetting a stalled one loses
+    /// its requests. UDP flows rank in between. Idle sessions come last.
     pub(super) fn next_eviction(
         &mut self,
-        io: &Io,
-        conns: &Connections,
+        worker: &Occupancy<'_>,
         flows: &mut UdpFlows,
         port: Port,
     ) -> Option<Eviction> {
-        let now = io.now();
+        let now = worker.io.now();
+        let limit = worker.io.config.limits.connections;
         let beyond = if port == Port::Admin { OVERFLOW_CONNECTIONS / 2 } else { 0 };
-        let most = io.config.limits.connections.saturating_add(beyond);
-        if conns.len() < most {
+        let most = limit.saturating_add(beyond);
+        if worker.conns.len() < most {
             return None;
         }
-        let inactive = self.eviction_candidates.next(now, conns, most);
+        if let Some(conn) = self.spares.next_to_close(worker) {
+            return Some(Eviction::Spare(conn));
+        }
+        let movable = self.spares.take_movable(worker);
+        if !movable.is_empty() {
+            return Some(Eviction::Move(movable));
+        }
+        let mut inactive = self.eviction_candidates.next(now, worker.conns, most);
         if matches!(inactive, None | Some((_, EvictionOrder::Stalled(_))))
             && let Some(flow) = flows.eviction_candidate(now)
         {
             return Some(Eviction::Flow(flow));
         }
-        inactive.map(|(conn, _)| Eviction::Connection(conn))
+        // Otherwise the new clients of a small tenant would evict each other.
+        inactive.take_if(|(_, order)| {
+            matches!(order, EvictionOrder::RecentlyIdle(_)) && self.sessions.has_candidate(worker)
+        });
+        let conn = match inactive {
+            Some((conn, _)) => conn,
+            None if worker.conns.len() < limit.saturating_add(PROVISIONAL_MAX) => return None,
+            None => self.sessions.next(worker, None)?,
+        };
+        Some(Eviction::Connection(conn))
     }
 
     /// Checks a new connection on `port` against the connection limit. Returns `Ok(true)` if the
     /// connection gets an error response, and `Err` if it must be dropped without one.
+    ///
+    /// If an idle session could make room, a client is admitted provisionally, because only its
+    /// first call shows its tenant. UDP flows are not, because their source can be forged.
     pub(super) fn check_connection(
-        io: &Io,
-        conns: &Connections,
+        &mut self,
+        worker: &Occupancy<'_>,
+        conn: ConnId,
         port: Port,
+        is_udp: bool,
     ) -> Result<bool, Reason> {
-        admit::check_connection_limit(conns.len(), conns.caller_count(), port, &io.config.limits)
+        let Occupancy { io, conns, .. } = worker;
+        let limits = &io.config.limits;
+        let full = admit::check_connection_limit(conns.len(), conns.caller_count(), port, limits)?;
+        if full && port == Port::Proxy && !is_udp && self.sessions.has_candidate(worker) {
+            self.provisional.insert(conn);
+            return Ok(false);
+        }
+        Ok(full)
+    }
+
+    /// Ends the provisional admission of a connection. Returns whether it had one.
+    #[inline]
+    pub(super) fn take_provisional(&mut self, conn: ConnId) -> bool {
+        !self.provisional.is_empty() && self.provisional.remove(&conn)
+    }
+
+    /// Returns the idle session that gives way to a client of `endpoint`, if any.
+    pub(super) fn session_to_evict(
+        &mut self,
+        worker: &Occupancy<'_>,
+        endpoint: &EndpointId,
+    ) -> Option<ConnId> {
+        self.sessions.next(worker, Some(endpoint))
+    }
+
+    /// Returns whether a worker with `count` connections may have to refuse a spare tunnel.
+    pub(super) fn is_crowded(io: &Io, count: usize) -> bool {
+        spares::uses_reserve(count, io.config.limits.connections)
+    }
+
+    /// Returns whether a crowded worker has room for a new tunnel.
+    pub(super) fn admits_tunnel(&mut self, worker: &Occupancy<'_>, tunnel: &TunnelProfile) -> bool {
+        self.spares.admits(worker, tunnel)
     }
 
     /// Returns whether the worker must refuse further sync requests and queries of other nodes.
@@ -312,3 +389,13 @@ impl Limiter {
         self.ledger.end_measurement(now, &measurement)
     }
 }
+
+/// Returns how long the result of a scan of `count` connections is used. At 1 ms for each 100, the
+/// scans take a few percent of a full worker's time.
+fn scan_interval(count: usize) -> Duration {
+    Duration::from_millis(to_u64(count / 100))
+}
+
+/// How far the connections may exceed the limit before an idle session gives way to any newcomer.
+/// Provisional clients and agents must not use up the overflow, beyond which clients are dropped.
+const PROVISIONAL_MAX: usize = OVERFLOW_CONNECTIONS / 4;

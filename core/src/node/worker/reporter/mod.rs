@@ -156,7 +156,8 @@ impl Reporter {
             self.counters.refused.add(*reason, 1);
         } else if let LogEvent::Unregistered { reason, .. } = &event {
             self.counters.tunnels.closed.add(*reason, 1);
-            if !reason.ends_as(Ending::Orderly) {
+            // An eviction is reported as a reached limit.
+            if !reason.ends_as(Ending::Orderly) && *reason != Reason::Overloaded {
                 self.tunnel_losses.record(io.now());
             }
         }

@@ -111,6 +111,11 @@ impl Nodes {
         })
     }
 
+    /// Returns whether nothing suggests that a node is stopping or unreachable.
+    pub(in crate::node::worker) fn is_healthy(&self, instance: InstanceId, now: Instant) -> bool {
+        self.peer_health(instance, now) == Some(PeerHealth::Alive) && !self.is_silent(instance)
+    }
+
     /// Returns `true` unless a link to the node has failed, or the node has announced that it
     /// accepts no new calls. [`Self::peer_health`] hides both for a node that is shutting down.
     pub(super) fn accepts_calls(&self, instance: InstanceId, now: Instant) -> bool {

@@ -86,6 +86,10 @@ impl AgentConnection {
             let why = (Reason::Forbidden, Cause::TenantSuspended);
             return self.refuse_temporarily(now, &admitted, why, suspended_response());
         }
+        if core::mem::take(&mut self.needs_room_check) {
+            self.pending_check = Some(Box::new(PendingCheck::Quotas(admitted)));
+            return self.actions.push_back(Action::Check(Check::TunnelRoom));
+        }
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
         let config = &self.admission.config;
         // The upstream port has already counted its connections when it accepted them.
