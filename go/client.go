@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -108,27 +109,39 @@ func (c *Client) configure(config Config) error {
 // The endpoint is closed unless a rule or token of the server admits clients. To open it to anyone,
 // use [Client.ListenPublic].
 func (c *Client) Listen(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "", false)
+	return c.listen(ctx, endpoint, "", nil)
 }
 
 // ListenPublic is like Listen, but declares that anyone may use the endpoint. The declaration lifts
 // only the default refusal. The server's rules and tokens still apply.
 func (c *Client) ListenPublic(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "", true)
+	return c.listen(ctx, endpoint, "", http.Header{"X-Pico-Audience": {"public"}})
 }
 
 // ListenTCP is like Listen, but registers a TCP endpoint.
 func (c *Client) ListenTCP(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "/tcp", false)
+	return c.listen(ctx, endpoint, "/tcp", nil)
 }
 
 // ListenPrivateTCP is like ListenTCP, but admits only clients that have a token of the same user.
 // It fails with [ErrConfig] if the server does not require tokens from agents.
 func (c *Client) ListenPrivateTCP(ctx context.Context, endpoint string) (*Listener, error) {
-	return c.listen(ctx, endpoint, "/tcp/private", false)
+	return c.listen(ctx, endpoint, "/tcp/private", nil)
 }
 
-func (c *Client) listen(ctx context.Context, endpoint, suffix string, public bool) (*Listener, error) {
+// ListenSharedTCP is like ListenPrivateTCP, but also admits the logins of these users of the server.
+// They can connect to the endpoint, but cannot serve it.
+func (c *Client) ListenSharedTCP(ctx context.Context, endpoint string, users ...string) (*Listener, error) {
+	for _, user := range users {
+		if len(user) == 0 || len(user) > 32 || strings.Trim(user, "abcdefghijklmnopqrstuvwxyz0123456789") != "" {
+			return nil, fail(ErrConfig, "a user's name must have 1 to 32 lowercase letters and digits")
+		}
+	}
+	list := append([]string{strconv.FormatInt(time.Now().Unix(), 10)}, users...)
+	return c.listen(ctx, endpoint, "/tcp/private", http.Header{"X-Pico-Colleagues": {strings.Join(list, " ")}})
+}
+
+func (c *Client) listen(ctx context.Context, endpoint, suffix string, access http.Header) (*Listener, error) {
 	l := &Listener{
 		endpoint: endpoint, tcp: suffix != "",
 		queue: make(chan *tunnel.Stream, backlog), closed: make(chan struct{}),
@@ -145,7 +158,7 @@ func (c *Client) listen(ctx context.Context, endpoint, suffix string, public boo
 		config.Hello.Streams = c.streams
 	}
 	l.pool = newPool(c, endpoint, "/pico/v1/listener/"+endpoint+suffix, config)
-	l.pool.public = public
+	l.pool.access = access
 	ctx, cancel := c.limit(ctx)
 	defer cancel()
 	err := l.pool.connectFirst(ctx)

@@ -138,8 +138,12 @@ func requireTokens(t *testing.T) string {
 }
 
 func signToken(subject string, lifetime time.Duration) string {
+	return signTokenFor(subject, lifetime, "shop")
+}
+
+func signTokenFor(subject string, lifetime time.Duration, endpoints ...string) string {
 	encode, now := base64.RawURLEncoding.EncodeToString, time.Now()
-	claims := fmt.Sprintf(`{"aud":"pico-upstream","endpoints":["shop"],"sub":%q,"iat":%d,"exp":%d}`, subject, now.Unix(), now.Add(lifetime).Unix())
+	claims := fmt.Sprintf(`{"aud":"pico-upstream","endpoints":["%s"],"sub":%q,"iat":%d,"exp":%d}`, strings.Join(endpoints, `","`), subject, now.Unix(), now.Add(lifetime).Unix())
 	signed := encode([]byte(`{"alg":"HS256"}`)) + "." + encode([]byte(claims))
 	mac := hmac.New(sha256.New, signingKey)
 	mac.Write([]byte(signed))

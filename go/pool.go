@@ -3,6 +3,7 @@ package pico
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -33,7 +34,7 @@ type member struct {
 type pool struct {
 	client  *Client
 	path    string
-	public  bool
+	access  http.Header // the handshake headers that state whom the endpoint admits
 	config  tunnel.Config
 	log     *slog.Logger
 	changed chan struct{}
@@ -87,9 +88,7 @@ func (p *pool) connectFirst(ctx context.Context) error {
 func (p *pool) connect(ctx context.Context, request dialRequest) *failure {
 	request.path, request.protocol, request.repeatable = p.path, "pico.rpc.v1", true
 	request.header = http.Header{"X-Pico-Agent": {p.client.instance}}
-	if p.public {
-		request.header.Set("X-Pico-Audience", "public")
-	}
+	maps.Copy(request.header, p.access)
 	result, f := p.client.upstream.dial(ctx, request)
 	if f != nil {
 		return f

@@ -134,6 +134,22 @@ func TestPrivateEndpointAdmitsOnlyItsUser(t *testing.T) {
 	matches(t, err, ErrForbidden)
 }
 
+func TestSharedTCPAdmitsOnlyListedUsers(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, requireTokens(t))
+	login := func(user string) *Client {
+		return newClient(t, Config{Server: n.url, Token: signTokenFor(user, time.Hour, user, user+"-*")})
+	}
+	owner := newClient(t, Config{Server: n.url, Token: signToken("owner", time.Hour)})
+	_, err := owner.ListenSharedTCP(testContext(t), "shop", "bob eve")
+	matches(t, err, ErrConfig)
+	l, err := owner.ListenSharedTCP(testContext(t), "shop", "bob")
+	check(t, err)
+	connectTCP(t, login("bob"), l)
+	_, err = login("eve").Dial(testContext(t), "shop")
+	matches(t, err, ErrForbidden)
+}
+
 func TestExitAfterCloseDeliversToAStalledReader(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, openTCP(t))

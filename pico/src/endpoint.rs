@@ -56,6 +56,12 @@ impl EndpointBuilder {
         self.set("service.access.allow", account)
     }
 
+    /// Makes a TCP endpoint [private](Self::private), but also admits the login of this user of the
+    /// server, such as `bob`. Repeat the call to add users.
+    pub fn allow_user(self, name: &str) -> Self {
+        self.set("service.access.allow", name)
+    }
+
     /// Admits only HTTP clients that have opened the [private link](Listener::private_link), or only
     /// TCP clients whose token belongs to the same user as this client's token.
     pub fn private(self) -> Self {

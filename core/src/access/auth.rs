@@ -15,6 +15,7 @@ pub(crate) mod revocation;
 pub use crate::protocols::bearer::{TOKEN_MAX, Token};
 pub use revocation::{Revocation, Revoked, TokenName};
 
+use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
@@ -154,6 +155,12 @@ impl From<&EndpointId> for EndpointPattern {
     fn from(endpoint: &EndpointId) -> Self {
         Self(endpoint.as_str().to_owned().into())
     }
+}
+
+/// Returns whether a node whose `token_ports` require tokens can verify the token of a client. The
+/// verifier uses the keys of the upstream port if the proxy port has none.
+pub(crate) fn verifies_client_tokens(token_ports: &[Port]) -> bool {
+    token_ports.contains(&Port::Proxy) || token_ports.contains(&Port::Upstream)
 }
 
 /// The `iss` claim of all credentials, which no signed token may have.

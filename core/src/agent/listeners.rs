@@ -12,7 +12,8 @@ use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::prelude::*;
 use crate::interface::host::Fault;
 use crate::interface::log_event::{LogEvent, ServiceRole};
-use crate::protocols::head::RequestHead;
+use crate::protocols::colleagues::caller;
+use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::Defect;
 use crate::protocols::protection::Declaration;
 use crate::routing::EndpointId;
@@ -98,6 +99,8 @@ pub(super) struct Listener {
     pub(super) is_declared: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
+    /// The other users whom a private TCP listener admits.
+    pub(super) colleagues: BTreeSet<String>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
     pub(super) withdrawn: bool,
     /// The ID that the listener had until it was replaced or removed.
@@ -202,6 +205,7 @@ impl Listeners {
         successor: &ListenerOptions,
     ) -> bool {
         let listener = self.all.at_mut(key);
+        listener.colleagues.retain(|name| successor.colleagues.contains(name));
         let is_same_service = listener.backend.name == successor.service_name();
         if is_same_service {
             listener.access_rule = successor.rule.clone().map(Box::new);
@@ -340,13 +344,14 @@ impl Listener {
     fn new(backend: Backend, options: ListenerOptions) -> Self {
         let declaration = options.declaration();
         let is_declared = options.is_declared();
-        let ListenerOptions { endpoint, rule, tcp, .. } = options;
+        let ListenerOptions { endpoint, rule, tcp, colleagues, .. } = options;
         Self {
             endpoint,
             backend,
             routes: PathRoutes::default(),
             public_url: None,
             tcp,
+            colleagues,
             declaration,
             is_declared,
             withdrawn: false,
@@ -370,6 +375,7 @@ impl Listener {
         let kind = |listener: &Self| listener.tcp.map(|tcp| (tcp.private, tcp.udp));
         self.endpoint == new.endpoint
             && kind(self) == kind(new)
+            && self.colleagues == new.colleagues
             && credentials(self) == credentials(new)
     }
 
@@ -378,6 +384,18 @@ impl Listener {
         self.backend.has_same_service(&other.backend)
             && self.tcp.map(TcpOptions::transport) == other.tcp.map(TcpOptions::transport)
             && self.access_rule == other.access_rule
+    }
+
+    /// Returns the users whom the listener admits beside its own, or `None` unless it is private.
+    /// The nodes check the list of the handshake, which a reload can have shortened since.
+    pub(super) fn private_colleagues(&self) -> Option<&BTreeSet<String>> {
+        self.tcp.is_some_and(|tcp| tcp.private).then_some(&self.colleagues)
+    }
+
+    /// Returns whether the listener refuses the user whom the nodes have named in a TCP call.
+    pub(super) fn refuses_caller(&self, fields: &Fields) -> bool {
+        self.private_colleagues()
+            .is_some_and(|listed| caller(fields).is_some_and(|name| !listed.contains(name)))
     }
 
     pub(super) fn private_link(&self) -> Option<&PrivateLink> {

@@ -189,6 +189,9 @@ pub struct ListenerOptions {
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
+    /// The users of the server whom a [private](TcpOptions::private) TCP listener admits beside the
+    /// agent's own user.
+    pub colleagues: BTreeSet<String>,
     /// How to check the health of the service, if at all.
     pub health_check: Option<HealthCheck>,
     /// The origin that the service receives in `X-Forwarded-Host` and `X-Forwarded-Proto`.
@@ -266,6 +269,7 @@ impl ListenerOptions {
             public_port: false,
             health_check: None,
             tcp: None,
+            colleagues: BTreeSet::new(),
             forwarded_host: ForwardedHost::Public,
             retry_for: Duration::ZERO,
             headers: HeaderRules::default(),

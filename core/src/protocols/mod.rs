@@ -6,6 +6,7 @@ pub(crate) mod agent_run;
 pub(crate) mod bearer;
 pub(crate) mod checked;
 pub(crate) mod client_hello;
+pub(crate) mod colleagues;
 pub mod head;
 pub mod http1;
 pub mod http2;

@@ -143,7 +143,7 @@ impl SharingTerms {
 pub enum Restriction {
     /// The server's rule rejects every client of this listener.
     Blocked,
-    /// Clients need a token of the agent's own user.
+    /// Clients need a token of the agent's own user or, with `Login`, of a user whom it allows.
     Private,
     /// Clients need a token.
     Token,

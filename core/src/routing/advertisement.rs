@@ -25,6 +25,8 @@ pub struct TunnelState {
     /// Identifies the agent's process, which can have several tunnels.
     pub(crate) instance: Option<u64>,
     pub(crate) wants_access_reports: bool,
+    /// Whether the agent of a private endpoint admits other users.
+    pub(crate) has_colleagues: bool,
 }
 
 /// Describes the tunnels that one target has for an endpoint. The default describes healthy, near
@@ -44,6 +46,8 @@ pub struct Advertisement {
     /// The strongest protection of a node's agents, or `Unspecified` if the node only has agents on
     /// standby (`spec/precedence.md`). Precedence determines it, so a single tunnel has none.
     pub(crate) protection: Option<Protection>,
+    /// Whether a private agent admits other users. Only the reports of access depend on this.
+    pub(crate) has_colleagues: bool,
 }
 
 /// The state that an agent reports for a tunnel.
@@ -102,6 +106,7 @@ impl Advertisement {
             is_moving: state.is_moving,
             distance: state.distance,
             declaration: state.declaration,
+            has_colleagues: state.has_colleagues,
             protection: None,
         }
     }
@@ -122,6 +127,7 @@ impl Advertisement {
         let mut has_silent = has_silent_shortcut;
         for tunnel in tunnels {
             node.declaration = node.declaration.max(tunnel.declaration);
+            node.has_colleagues |= tunnel.has_colleagues;
             has_silent |= tunnel.is_silent();
             if !tunnel.is_available() {
                 has_unavailable = true;
@@ -196,6 +202,7 @@ mod tests {
             is_moving: false,
             distance: AgentDistance(4),
             declaration: Some(Declaration::Public),
+            has_colleagues: false,
             protection: None,
         };
         let tunnels = states.iter().map(Advertisement::of_tunnel);

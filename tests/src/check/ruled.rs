@@ -43,6 +43,11 @@ fn check_private(run: &Run) -> Result<(), String> {
         if service.at == owner && run.is_stranger(id) {
             return Err(format!("TCP connection {id} reached another user's private service"));
         }
+        if service.at != owner && run.tcp_login(id).is_some() {
+            return Err(format!(
+                "TCP connection {id} reached an agent that does not list its user"
+            ));
+        }
         let decided = connection.client.decided;
         let path = Path { decided, ended: decided, ..connection.path };
         if run.verdicts.is_violation(service.at != owner, path.excuse(run, None)) {

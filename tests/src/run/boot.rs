@@ -1,6 +1,6 @@
 //! Starts the simulated processes of a run.
 
-use super::tcp::TCP_SERVICE;
+use super::tcp::{COLLEAGUE, TCP_SERVICE};
 use super::{Instance, Run, nodes};
 use crate::actors::{
     ActorClock, Backend, Balancer, Client, ClientConfig, HEALTH_PATH, Operator, Service, ServiceId,
@@ -176,6 +176,9 @@ impl Run {
         if self.case.shape.tcp {
             let mut tcp = TcpOptions::default();
             tcp.private = self.case.shape.is_private(member.at);
+            if tcp.private {
+                listener.colleagues.insert(COLLEAGUE.into());
+            }
             (listener.tcp, listener.service.port) = (Some(tcp), TCP_SERVICE);
         }
         let mut options = self.agent_options(member, name, vec![listener]);

@@ -86,7 +86,8 @@ impl Run {
         }
     }
 
-    /// Returns whether a connection goes to a private endpoint without a token of its user.
+    /// Returns whether a connection goes to a private endpoint without a token of its user or of
+    /// that user's colleague.
     pub fn is_stranger(&self, id: u64) -> bool {
         self.case.shape.tcp
             && self.case.shape.is_private(self.tcp_plans().of(id).endpoint)
@@ -94,6 +95,25 @@ impl Run {
                 || self.tcp_way(id).is_direct()
                 || self.tcp_visitor(id).login.is_some()
                 || self.work.plan(id).is(Kind::Unauthorized))
+    }
+
+    /// Returns the user whose own login a connection to a private endpoint presents, if any. Only
+    /// the private agent lists [`COLLEAGUE`], so that user avoids endpoints with other agents.
+    pub fn tcp_login(&self, id: u64) -> Option<&'static str> {
+        let shape = &self.case.shape;
+        let index = self.tcp_plans().of(id).endpoint;
+        if !shape.is_private(index)
+            || shape.init
+            || shape.has_rules()
+            || self.tcp_way(id).is_direct()
+        {
+            None
+        } else if id.is_multiple_of(6) {
+            Some("eve")
+        } else {
+            let has_one_agent = index + shape.endpoints >= shape.agents;
+            (id % 3 == 1 && has_one_agent).then_some(COLLEAGUE)
+        }
     }
 
     pub(super) fn add_tcp_service(&mut self, member: Member, process: ProcessId) {
@@ -186,7 +206,10 @@ impl Run {
     pub(super) fn tcp_credentials(&self, id: u64) -> Option<String> {
         let index = self.tcp_plans().of(id).endpoint;
         let mut tokens = self.credentials(&self.client_of(id).name());
-        if self.case.shape.init || self.case.shape.is_private(index) && !self.is_stranger(id) {
+        if let Some(user) = self.tcp_login(id) {
+            tokens.valid = Some(self.login_token(user));
+        } else if self.case.shape.init || self.case.shape.is_private(index) && !self.is_stranger(id)
+        {
             tokens.valid = Some(self.owner_token(Member { role: Role::Agent, at: index }));
         }
         self.work.plan(id).authorization(&tokens)
@@ -249,5 +272,7 @@ fn name(member: Member) -> String {
     format!("{}/tcp", member.name())
 }
 
+/// The user whom private agents admit beside their own.
+pub(super) const COLLEAGUE: &str = "bob";
 /// The port on which TCP services listen.
 pub(super) const TCP_SERVICE: u16 = 3001;

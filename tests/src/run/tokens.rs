@@ -102,9 +102,14 @@ impl Run {
         self.token("proxy upstream", &agent.name(), "endpoint-*", LONG)
     }
 
-    /// Signs a token issued now, for the space-separated `ports`.
+    /// Issues the token of an invite, which covers only the names of `user`.
+    pub(super) fn login_token(&self, user: &str) -> String {
+        self.token("proxy upstream", user, &format!("{user} {user}-*"), LONG)
+    }
+
+    /// Signs a token issued now, for the space-separated `ports` and `endpoints`.
     /// A lifetime of zero produces an expired token.
-    fn token(&self, ports: &str, subject: &str, endpoint: &str, lasts: Duration) -> String {
+    fn token(&self, ports: &str, subject: &str, endpoints: &str, lasts: Duration) -> String {
         let now = self.unix();
         let from = if lasts.is_zero() { now - 2 * LEEWAY } else { now };
         let audience: Vec<_> = ports.split(' ').map(|port| format!("pico-{port}")).collect();
@@ -113,7 +118,7 @@ impl Run {
         let claims = json!({
             "aud": if let [only] = &audience[..] { json!(only) } else { json!(audience) },
             "sub": subject,
-            "endpoints": [endpoint],
+            "endpoints": endpoints.split(' ').collect::<Vec<_>>(),
             "iat": from + 1,
             "exp": from + lasts.as_secs(),
         });

@@ -59,8 +59,8 @@ pub(crate) struct Process {
     pub(crate) refusals: usize,
 }
 
-/// Returns a listener with some of the flags `public`, `password` (for bob), `office`, `tcp`, `udp`
-/// and `port`.
+/// Returns a listener with some of the flags `public`, `password` (for bob), `office`, `tcp`, `udp`,
+/// `port`, `private` and `allow-bob`.
 pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
     let mut listener = agent_kit::settings(&[endpoint]).listeners.remove(0);
     let mut rule = Rule::new(EndpointPattern::parse(endpoint).unwrap(), Authentication::Public);
@@ -69,6 +69,11 @@ pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
             "public" => listener.public = true,
             "tcp" => listener.tcp = Some(TcpOptions::default()),
             "udp" => listener.tcp.get_or_insert_default().udp = true,
+            "private" => listener.tcp.get_or_insert_default().private = true,
+            "allow-bob" => {
+                listener.tcp.get_or_insert_default().private = true;
+                listener.colleagues.insert("bob".into());
+            }
             "port" => listener.public_port = true,
             "office" => rule.networks.push("192.0.2.0/24".parse().unwrap()),
             "password" => {

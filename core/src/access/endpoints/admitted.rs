@@ -36,6 +36,8 @@ pub(crate) enum Proof {
     PrivateLink(PrivateLink),
     /// The entry node has named this user to the agent.
     User(Identity),
+    /// The nodes have admitted this user of the server to a TCP listener.
+    Colleague(String),
     /// The request is an exempt CORS preflight. An agent checks the method that it announces.
     Preflight(Option<Method>),
     /// The request's path needs no credentials.
@@ -79,6 +81,12 @@ impl AdmittedRequest {
     pub(crate) fn password_user(&self) -> Option<String> {
         let Some(Proof::Password(password)) = self.proof.as_deref() else { return None };
         Some(password.user())
+    }
+
+    /// Returns the user of the server, other than the agent's own, whose call this is.
+    pub(crate) fn colleague(&self) -> Option<&str> {
+        let Some(Proof::Colleague(name)) = self.proof.as_deref() else { return None };
+        Some(name)
     }
 
     /// Records a request whose target has not been rewritten yet.
@@ -137,6 +145,9 @@ impl AdmittedRequest {
         let proof = self.proof.as_deref();
         match rule.authentication() {
             Authentication::Public => Ok(()),
+            Authentication::Token if rule.states_access() && !cx.has_token => {
+                Err(Withdrawal::Token)
+            }
             Authentication::Token => cx.check_token(),
             Authentication::Basic(users) => {
                 let is_listed = matches!(proof, Some(Proof::Password(password))
@@ -176,7 +187,7 @@ impl AdmittedRequest {
 impl Proof {
     pub(crate) const fn is_credential(&self) -> bool {
         match self {
-            Self::Password(_) | Self::PrivateLink(_) | Self::User(_) => true,
+            Self::Password(_) | Self::PrivateLink(_) | Self::User(_) | Self::Colleague(_) => true,
             Self::Preflight(_) | Self::PublicPath => false,
         }
     }

@@ -47,6 +47,8 @@ pub(crate) enum Requirement<'a> {
     Login(&'a AllowList),
     /// A token of the user who exposes this TCP endpoint.
     Private(&'a str),
+    /// The same, or the login of a user whom this endpoint's agents list.
+    Colleagues(&'a str),
     /// The password, login or private link of this endpoint's agents.
     AgentCredentials(&'a str),
     /// The allowlist of this endpoint's agents.
@@ -180,7 +182,9 @@ impl<'a> Audience<'a> {
         }
         // Reports list denylists separately, so a change of bans leaves the summary as it was.
         restrictions.retain(|kind| *kind != Restriction::Denylist);
-        if self.has(|requirement| matches!(requirement, Requirement::Private(_))) {
+        if self.has(|requirement| {
+            matches!(requirement, Requirement::Private(_) | Requirement::Colleagues(_))
+        }) {
             restrictions.push(Restriction::Private);
         }
         if self.has(|requirement| matches!(requirement, Requirement::AgentNetworks(_))) {
@@ -231,7 +235,7 @@ impl Requirement<'_> {
             Self::Token => Some(Restriction::Token),
             Self::Certificate => Some(Restriction::Certificate),
             Self::Password(_) => Some(Restriction::Password),
-            Self::Login(_) => Some(Restriction::Login),
+            Self::Login(_) | Self::Colleagues(_) => Some(Restriction::Login),
             Self::Networks(list) => is_allowlist(list).then_some(Restriction::Networks),
             Self::Denylist(_) => Some(Restriction::Denylist),
             Self::Methods(_) | Self::Paths(_) => Some(Restriction::Requests),
@@ -256,6 +260,7 @@ impl Requirement<'_> {
             Self::Declaration(_)
             | Self::PortDeclaration(_)
             | Self::Private(_)
+            | Self::Colleagues(_)
             | Self::AgentCredentials(_)
             | Self::AgentNetworks(_) => "another agent",
             Self::Nothing
@@ -354,15 +359,15 @@ impl Comparer {
 
     fn implies(&mut self, new: Requirement<'_>, old: Requirement<'_>) -> bool {
         use Requirement::{
-            AgentCredentials, AgentNetworks, Certificate, Declaration, Local, Login, Methods,
-            Networks, Password, Paths, PortDeclaration, Private, Token,
+            AgentCredentials, AgentNetworks, Certificate, Colleagues, Declaration, Local, Login,
+            Methods, Networks, Password, Paths, PortDeclaration, Private, Token,
         };
         match (new, old) {
             // A token also passes a login.
             (Token | Private(_), Token)
             | (Certificate, Certificate)
             | (Local, Local)
-            | (Token, Login(_)) => true,
+            | (Token | Private(_), Login(_)) => true,
             (Password(new), Password(old)) => {
                 let key = [new.allocation_id(), old.allocation_id()];
                 *self.has_no_new_users.entry(key).or_insert_with(|| new.is_subset_of(old))
@@ -371,6 +376,7 @@ impl Comparer {
             (Declaration(new), Declaration(old))
             | (PortDeclaration(new), PortDeclaration(old))
             | (Private(new), Private(old))
+            | (Private(new) | Colleagues(new), Colleagues(old))
             | (AgentCredentials(new), AgentCredentials(old))
             | (AgentNetworks(new), AgentNetworks(old)) => new == old,
             (Networks(new), Networks(old)) if new == old || new == [NOBODY] => true,

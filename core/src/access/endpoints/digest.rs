@@ -16,9 +16,13 @@ pub fn digest(canonical: &Value) -> String {
 }
 
 /// Returns the digest of the rules, or `None` if there are none. Only the order of patterns counts,
-/// because a rule for one endpoint is either shadowed or not.
-pub fn rules_digest(all: &Rules) -> Option<String> {
-    let mut singles = BTreeSet::new();
+/// because a rule for one endpoint is either shadowed or not. `requires_tokens` is whether the
+/// proxy port requires tokens.
+pub fn rules_digest(all: &Rules, requires_tokens: bool) -> Option<String> {
+    // On any other port, `access: token` differs from a rule without `access`.
+    let with_token = all.file().filter(|rule| rule.states_token && !requires_tokens);
+    let mut singles: BTreeSet<_> =
+        with_token.map(|rule| format!("{} token", rule.endpoint.as_str())).collect();
     let mut patterns = Vec::new();
     // Many rules can share one long list of users or networks.
     let mut lists = BTreeMap::new();

@@ -217,6 +217,16 @@ impl<'a> EffectiveRule<'a> {
         self.credentials.is_some_and(Layer::states_access)
     }
 
+    /// Returns whether the rules decide the authentication, if only by keeping the port's token.
+    pub(crate) const fn decides_authentication(&self) -> bool {
+        self.credentials.is_some()
+    }
+
+    /// Returns whether clients need credentials, given whether the proxy port requires tokens.
+    pub(crate) fn requires_credentials(&self, requires_tokens: bool) -> bool {
+        self.authentication().is_required(requires_tokens || self.states_access())
+    }
+
     /// Iterates over the rules whose credentials or allowlist do not apply to the path of this request.
     pub(crate) fn rules_for_other_paths(&self) -> impl Iterator<Item = &'a Rule> {
         let layers = self.applied_layers().filter(|layer| !layer.applies_allowlist());
@@ -389,7 +399,9 @@ impl<'a> EffectiveRule<'a> {
                     Requirement::Impossible("the rule requires a password, but has no users")
                 }
                 Authentication::Basic(users) => Requirement::Password(users),
-                Authentication::Login(accounts) if is_http => Requirement::Login(accounts),
+                Authentication::Login(list) if is_http || !list.colleagues().is_empty() => {
+                    Requirement::Login(list)
+                }
                 // A TCP client passes a login only with a token.
                 Authentication::Token | Authentication::Login(_) => Requirement::Token,
                 Authentication::Link(_) => Requirement::Impossible("only an agent has a link"),
@@ -452,7 +464,7 @@ impl<'a> EffectiveRule<'a> {
     /// Returns whether the clients of a fixed or public port are refused, because they have neither
     /// credentials nor an HTTP request.
     pub fn closes_ports(&self, requires_tokens: bool) -> bool {
-        self.authentication().is_required(requires_tokens) || self.needs_http()
+        self.requires_credentials(requires_tokens) || self.needs_http()
     }
 
     pub(crate) fn has_rule_for_one_endpoint(&self) -> bool {

@@ -10,9 +10,11 @@ use super::rule::Inheritance;
 use super::users::add_stored_user;
 use super::values::{self, Syntax};
 use super::{Authentication, Rule, Users};
-use crate::access::auth::EndpointPattern;
+use crate::access::auth::{EndpointPattern, verifies_client_tokens};
 use crate::access::login::AllowList;
+use crate::basics::port::Port;
 use crate::basics::prelude::*;
+use crate::protocols::colleagues::is_user_name;
 use core::ops::Not;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -103,6 +105,8 @@ pub struct AgentKey {
 pub enum Effect {
     /// Refuses clients of any protocol.
     RestrictsClients,
+    /// Refuses the clients of HTTP and TCP by their identity, which UDP clients cannot prove.
+    RestrictsUsers,
     /// Refuses HTTP requests, and so cannot be enforced on TCP or UDP.
     RestrictsRequests,
     /// Makes an exception to another key for HTTP requests.
@@ -180,12 +184,13 @@ pub const KEYS: &[Key] = &[
     },
     Key {
         name: "allow",
-        help: "Require a login as ann@example.com, '*@example.com' or group:NAME",
+        help: "Require a login as ann@example.com, '*@example.com', group:NAME or the user bob",
         since_version: [0, 1, 3],
         agent: Some(AgentKey {
-            effect: Effect::RestrictsRequests,
-            help: "Require a browser login as one of these accounts, such as ann@example.com, \
-                   *@example.com or group:support. The server must have a login provider",
+            effect: Effect::RestrictsUsers,
+            help: "For HTTP, require a browser login as one of these accounts, such as \
+                   ann@example.com, *@example.com or group:support. The server must have a login \
+                   provider. For TCP, allow only the agent's user and these users, such as bob",
         }),
         field: Field::List(&values::ACCOUNT_SYNTAX, |keys| &mut keys.allow),
     },
@@ -306,6 +311,29 @@ impl RuleKeys {
         }
     }
 
+    /// Checks that a node whose `token_ports` require tokens can verify those that the rule needs.
+    pub fn check_verifiable(&self, token_ports: &[Port]) -> Result<(), InvalidRule> {
+        if verifies_client_tokens(token_ports) {
+            Ok(())
+        } else if self.access == Some(AccessMode::Token) {
+            Err(invalid("access", NO_TOKENS_MESSAGE))
+        } else if self.names_colleagues() {
+            Err(invalid("allow", NO_TOKENS_MESSAGE))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether `allow` lists a user of this server.
+    pub(crate) fn names_colleagues(&self) -> bool {
+        self.allow.iter().any(|entry| is_user_name(entry))
+    }
+
+    /// Returns whether `allow` lists an account of the login provider.
+    pub(crate) fn names_accounts(&self) -> bool {
+        !self.allow.iter().all(|entry| is_user_name(entry))
+    }
+
     /// Converts the keys to the form that is enforced, on a node whose proxy port `requires_tokens`
     /// or does not.
     pub(crate) fn compile(
@@ -356,9 +384,8 @@ impl RuleKeys {
             passthrough: *passthrough,
         };
         let depends_on_path = rule.protected_paths.is_partial() || !rule.open_paths.is_empty();
-        if *access == Some(AccessMode::Token) && !requires_tokens {
-            Err(invalid("access", NO_TOKENS_MESSAGE))
-        } else if rule.passthrough && rule.authentication.is_required(requires_tokens) {
+        let needs_token = requires_tokens || rule.states_token;
+        if rule.passthrough && rule.authentication.is_required(needs_token) {
             Err(invalid("passthrough", PASSTHROUGH_CREDENTIALS_MESSAGE))
         } else if rule.passthrough && (rule.needs_http() || depends_on_path) {
             Err(invalid("passthrough", PASSTHROUGH_REQUESTS_MESSAGE))
@@ -596,8 +623,8 @@ fn invalid(key: &'static str, why: impl Into<String>) -> InvalidRule {
 }
 
 const EMPTY_LIST_MESSAGE: &str = "expected at least one value; remove the key to use the default";
-const NO_TOKENS_MESSAGE: &str = "the proxy port does not require tokens; set proxy.auth.keys-file \
-    or proxy.auth.rules-file to require them for all endpoints, or use a password for this one";
+const NO_TOKENS_MESSAGE: &str = "needs tokens, which this server does not verify; set \
+    upstream.auth.keys-file, or use a password";
 const NOTHING_TO_LIMIT_MESSAGE: &str = "protects nothing without a password, a login or an \
     allowlist of its own; the key never limits those of another rule";
 const PASSTHROUGH_CREDENTIALS_MESSAGE: &str = "the node cannot read tokens or passwords in \

@@ -87,7 +87,7 @@ pub enum Authentication {
     Public,
     /// The password of one of these users.
     Basic(Users),
-    /// A browser login as one of these accounts.
+    /// A browser login as one of these accounts, or the token of one of these users.
     #[doc(hidden)]
     Login(Box<AllowList>),
     /// The cookie of this private link, which only an agent can check (`spec/access.md`).
@@ -259,7 +259,8 @@ impl Rule {
     /// Returns the restrictions that the rule itself imposes, apart from those of the port.
     pub(crate) fn restrictions(&self) -> impl Iterator<Item = Restriction> {
         let credentials = match self.authentication {
-            Authentication::Token | Authentication::Public => None,
+            Authentication::Token => self.states_token.then_some(Restriction::Token),
+            Authentication::Public => None,
             Authentication::Basic(_) => Some(Restriction::Password),
             Authentication::Login(_) => Some(Restriction::Login),
             Authentication::Link(_) => Some(Restriction::Link),

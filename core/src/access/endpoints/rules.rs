@@ -312,8 +312,11 @@ impl Rules {
         let keeps = |set: &NetworkSet| {
             rule.deny_networks.contains(set) || set.networks().iter().all(denies)
         };
-        let credentials =
-            |of: &Rule| of.restrictions().find(|restriction| restriction.is_credential());
+        // A rule without `access` keeps the token if the proxy port requires one.
+        let is_credential = |kind: &Restriction| {
+            kind.is_credential() || *kind == Restriction::Token && !self.requires_tokens
+        };
+        let credentials = |of: &Rule| of.restrictions().find(is_credential);
         let is_narrower = !rule.protected_paths.covers(&wider.protected_paths);
         let lacks_credentials = is_narrower || credentials(rule).is_none();
         let lacks_networks = is_narrower || rule.networks.is_empty();
@@ -357,10 +360,10 @@ impl Rules {
         self.of(endpoint)?.allow_list()
     }
 
-    /// Returns whether a rule of the file requires a login.
+    /// Returns whether a rule of the file needs a login provider.
     #[doc(hidden)]
     pub fn uses_login(&self) -> bool {
-        self.file().any(|rule| rule.allow_list().is_some())
+        self.file().filter_map(Rule::allow_list).any(AllowList::has_accounts)
     }
 
     /// Returns whether any rule enables TLS passthrough.

@@ -16,11 +16,14 @@ pub fn describe_audience(restrictions: &[Restriction], has_agent_credentials: bo
     if has(Restriction::Undeclared) {
         return if has_public_paths { "nobody, except on some paths" } else { "nobody" }.into();
     }
+    // Only a TCP endpoint is private, and its only logins are those of the server's users.
+    let is_shared = has(Restriction::Private) && has(Restriction::Login);
     let conditions = [
-        (has(Restriction::Private), "owner's token"),
+        (is_shared, "owner and allowed users"),
+        (has(Restriction::Private) && !is_shared, "owner's token"),
         (has(Restriction::Token) && !has(Restriction::Private), "token"),
         (has(Restriction::Password), "password"),
-        (has(Restriction::Login), "login"),
+        (has(Restriction::Login) && !is_shared, "login"),
         (has(Restriction::Link), "private link"),
         (has_agent_credentials, "agent's password, login or link"),
         (has(Restriction::Certificate), "client certificate"),

@@ -4,6 +4,7 @@ use super::PathPattern;
 use super::sanitize::{QUOTES, clean};
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
+use crate::protocols::colleagues::is_user_name;
 use http::Method;
 use ipnet::{IpNet, Ipv4Net};
 
@@ -118,7 +119,9 @@ fn starts_account(before: &str, word: &str) -> bool {
     // The search in `before` is bounded, so that splitting takes linear time.
     let start = before.get(..before.floor_char_boundary(512)).unwrap_or_default();
     if !is_group_or_user(start.trim_start_matches(QUOTES)) {
-        return start.contains('@');
+        // A space does not end a user's name, which could be the start of `ann lee <ann@x.org>`.
+        let name = start.trim_end_matches(' ').strip_suffix([',', ';', '\n']);
+        return start.contains('@') || name.is_some_and(|name| is_user_name(name.trim()));
     }
     let is_address = word.contains('@') && !word.contains(['=', '<']);
     is_group_or_user(word) || is_address && !start.trim_end().ends_with([':', '|'])
@@ -250,6 +253,7 @@ mod tests {
             ),
             (&ACCOUNT_SYNTAX, "group: eng@x.com", &["group:eng@x.com"]),
             (&ACCOUNT_SYNTAX, "user:samlp|corp|a@x.com", &["user:samlp|corp|a@x.com"]),
+            (&ACCOUNT_SYNTAX, "bob, eve,a@x.com,dan", &["bob", "eve", "a@x.com", "dan"]),
             (&ACCOUNT_SYNTAX, "group:“Sales\u{a0}Team”", &["group:Sales Team"]),
             (&ACCOUNT_SYNTAX, "“*@x.com”, ‘group:a’", &["*@x.com", "group:a"]),
             (&ACCOUNT_SYNTAX, "\"a@x.com, o'b@x.com\"", &["a@x.com", "o'b@x.com"]),

@@ -2,8 +2,10 @@
 
 use super::Identity;
 use crate::basics::prelude::*;
+use crate::protocols::colleagues::is_user_name;
 
-/// A list of email addresses, email domains, groups and subjects. An empty list admits nobody.
+/// A list of email addresses, email domains, groups and subjects at the login provider, and of
+/// users of this server. An empty list admits nobody.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AllowList {
     /// In lowercase, like `domains`.
@@ -11,6 +13,8 @@ pub struct AllowList {
     domains: BTreeSet<String>,
     groups: BTreeSet<String>,
     subjects: BTreeSet<String>,
+    /// The users of this server, who present the token of their own login.
+    colleagues: BTreeSet<String>,
 }
 
 impl AllowList {
@@ -24,7 +28,7 @@ impl AllowList {
         Ok(list)
     }
 
-    /// Adds one entry, such as `ann@example.com`, `*@example.com`, `group:support` or `user:42`.
+    /// Adds one entry, such as `ann@example.com`, `*@example.com`, `group:ops`, `user:42` or `bob`.
     pub fn add(&mut self, entry: &str) -> Result<(), String> {
         let entry = entry.trim();
         let (set, value) = match (entry.split_once(':'), split_email(entry)) {
@@ -41,6 +45,7 @@ impl AllowList {
                 (&mut self.domains, domain.to_ascii_lowercase())
             }
             (None, Some(_)) if is_literal(entry) => (&mut self.emails, entry.to_ascii_lowercase()),
+            _ if is_user_name(entry) => (&mut self.colleagues, entry.into()),
             _ => return Err(Self::invalid_entry_error(entry)),
         };
         set.insert(value);
@@ -71,6 +76,23 @@ impl AllowList {
             && self.domains.is_subset(&other.domains)
             && self.groups.is_subset(&other.groups)
             && self.subjects.is_subset(&other.subjects)
+            && self.colleagues.is_subset(&other.colleagues)
+    }
+
+    /// Returns whether an entry needs a login provider.
+    pub fn has_accounts(&self) -> bool {
+        [&self.emails, &self.domains, &self.groups, &self.subjects]
+            .iter()
+            .any(|set| !set.is_empty())
+    }
+
+    pub(crate) fn has_colleague(&self, name: &str) -> bool {
+        self.colleagues.contains(name)
+    }
+
+    /// Returns the listed users of this server.
+    pub const fn colleagues(&self) -> &BTreeSet<String> {
+        &self.colleagues
     }
 
     pub(crate) fn has_group(&self, group: &str, ignores_case: bool) -> bool {
@@ -84,8 +106,8 @@ impl AllowList {
 
     /// Iterates over the entries in their canonical form and order.
     pub fn entries(&self) -> impl Iterator<Item = String> {
-        let Self { emails, domains, groups, subjects } = self;
-        [("", emails), ("*@", domains), ("group:", groups), ("user:", subjects)]
+        let Self { emails, domains, groups, subjects, colleagues } = self;
+        [("", emails), ("*@", domains), ("group:", groups), ("user:", subjects), ("", colleagues)]
             .into_iter()
             .flat_map(|(prefix, set)| set.iter().map(move |value| format!("{prefix}{value}")))
     }
@@ -94,7 +116,7 @@ impl AllowList {
     pub(crate) fn invalid_entry_error(entry: &str) -> String {
         format!(
             "expected an address such as ann@example.com, a domain such as *@example.com, \
-             group:NAME or user:ID, not {entry:?}"
+             group:NAME, user:ID, or a user of this server such as bob, not {entry:?}"
         )
     }
 

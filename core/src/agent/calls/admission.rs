@@ -5,7 +5,7 @@ use super::context::{CallContext, STOP_SENDING};
 use super::{
     Call, CallId, MismatchDetector, PrefixRewrite, Request, access, capture_start, heads, link,
 };
-use crate::access::endpoints::admitted::AdmittedRequest;
+use crate::access::endpoints::admitted::{AdmittedRequest, Proof};
 use crate::access::endpoints::forwarded::ForwardedAddresses;
 use crate::access::endpoints::passwords::{CheckStatus, PasswordCheck};
 use crate::access::endpoints::{RuleRejection, basic_challenge};
@@ -24,12 +24,12 @@ use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::recipient::Recipient;
 use crate::interface::log_event::Refuser;
 use crate::interface::resource_limit::ResourceLimit;
-use crate::protocols::checked;
 use crate::protocols::head::{RequestHead, to_string_lossy};
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tcp::call::TransportProtocol;
+use crate::protocols::{checked, colleagues};
 use crate::proxy::call::{self, Record, ResponseProgress};
 use crate::proxy::drain::CallKind;
 use crate::proxy::local_response::Reply;
@@ -54,7 +54,7 @@ impl CallContext<'_> {
         let backend = path_route.map_or(&listener.backend, |route| &route.backend);
         let peer = backend.in_process_transport.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
-        let is_withdrawn = is_tcp && listener.withdrawn;
+        let is_withdrawn = is_tcp && (listener.withdrawn || listener.refuses_caller(&head.fields));
         let is_match = TransportProtocol::from_request(&head)
             == listener.tcp.map(TcpOptions::transport)
             && (!is_tcp || upgrade == Some(0));
@@ -69,6 +69,9 @@ impl CallContext<'_> {
         admitted.forwarded = ForwardedAddresses::from_node(&head.fields);
         admitted.needs_declaration = needs_declaration;
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
+        if is_tcp && let Some(name) = colleagues::caller(&head.fields) {
+            admitted.proof = Some(Box::new(Proof::Colleague(name.into())));
+        }
         let route =
             Route::new(listener, backend, backend.http2_transport(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
@@ -107,7 +110,7 @@ impl CallContext<'_> {
         let mismatch_detector =
             if is_examined { MismatchDetector::new(&head) } else { MismatchDetector::Off };
         if let Some(log_record) = &mut log_record {
-            log_record.subject = user;
+            log_record.subject = user.or_else(|| admitted.colleague().map(String::from));
             log_record.refused_by = refused_by;
         }
         let id = self.calls.insert(Box::new(Call {
@@ -180,7 +183,11 @@ impl CallContext<'_> {
                 call.request.head().map(|head| access::admit(rule, &mut head.clone(), false, None));
             matches!(admitted, Some(Ok(Admitted { pending_password_check: None, .. })))
         };
-        let is_admitted = !listener.withdrawn && listener.access_rule.as_deref().is_none_or(allows);
+        let is_unlisted =
+            call.request.head().is_some_and(|head| listener.refuses_caller(&head.fields));
+        let is_admitted = !listener.withdrawn
+            && !is_unlisted
+            && listener.access_rule.as_deref().is_none_or(allows);
         if !is_admitted {
             self.deny_tcp(id);
         }

@@ -96,7 +96,7 @@ impl CallContext<'_> {
             Some(Proof::PrivateLink(_) | Proof::PublicPath) => {
                 link::strip_link_cookie_updates(&mut head.fields);
             }
-            Some(Proof::Password(_) | Proof::User(_)) | None => {}
+            Some(Proof::Password(_) | Proof::User(_) | Proof::Colleague(_)) | None => {}
         }
         self.send_headers(id, StreamEvent::Response { head, end });
         end && self.end_response(id)

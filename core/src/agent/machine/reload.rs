@@ -117,8 +117,11 @@ impl AgentMachine {
         let rule = rule.map(EffectiveRule::from);
         let is_withdrawn = self.listeners.get(key).withdrawn;
         let is_declared = self.listeners.get(key).is_declared;
+        let colleagues = self.listeners.get(key).private_colleagues().cloned();
+        let is_unlisted = |name: &str| colleagues.as_ref().is_some_and(|all| !all.contains(name));
         let is_refused = |request: &AdmittedRequest| {
             is_withdrawn
+                || request.colleague().is_some_and(is_unlisted)
                 || request.needs_declaration && !is_declared
                 || request.recheck(rule.as_ref(), context).is_err()
         };

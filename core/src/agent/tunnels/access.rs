@@ -7,7 +7,10 @@ use crate::agent::listeners::{Listener, ListenerKey};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::log_event::ListenerAccess;
+use crate::protocols::colleagues::Colleagues;
+use crate::protocols::head::Fields;
 use crate::protocols::protection::{
     AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
 };
@@ -19,6 +22,7 @@ pub(super) struct AccessView {
     public_paths: Vec<String>,
     protected_paths: Vec<String>,
     pub(super) declaration: Option<Declaration>,
+    colleagues: Colleagues,
     /// Since when no node has reported that the listener is on standby.
     pub(super) active_since: Option<Instant>,
     tunnels: Vec<TunnelAccess>,
@@ -66,6 +70,7 @@ impl AccessView {
         Self {
             protected_paths: protected_paths.map(PathPattern::to_text).collect(),
             declaration: listener.declaration,
+            colleagues: Colleagues { names: listener.colleagues.clone(), since: 0 },
             local_restrictions: own.collect(),
             public_paths: public_paths.collect(),
             link,
@@ -93,6 +98,15 @@ impl AccessView {
             restrictions.push(Restriction::PublicPaths);
         }
         AccessReport { restrictions, ..AccessReport::default() }
+    }
+
+    /// States the listener's colleagues in a handshake. Every handshake repeats the time of the
+    /// first one, so that a reconnection grants nothing.
+    pub(super) fn write_colleagues(&mut self, now: Option<UnixTime>, fields: &mut Fields) {
+        if self.colleagues.since == 0 {
+            self.colleagues.since = now.map_or(0, UnixTime::as_unix);
+        }
+        self.colleagues.write_header(fields);
     }
 
     pub(super) fn add_tunnel(
@@ -189,6 +203,7 @@ impl AccessView {
             protects_all_paths,
             public_paths: if protects_all_paths { Vec::new() } else { self.public_paths.clone() },
             protected_paths: self.protected_paths.clone(),
+            colleagues: self.colleagues.names.iter().cloned().collect(),
         };
         (self.last_reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
     }

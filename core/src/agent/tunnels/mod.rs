@@ -280,6 +280,7 @@ impl Tunnels {
         at: RegistrationId,
         mut more: Fields,
     ) {
+        self.group_mut(at).access.write_colleagues(io.unix_time(), &mut more);
         let group = self.groups.at(at.listener);
         self.introduction.write_headers(io.now(), group, &mut more);
         self.uplinks.start_handshake(io, conn, group.endpoint.as_str(), group.tcp, more);

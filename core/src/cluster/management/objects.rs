@@ -4,6 +4,7 @@ use super::Object;
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
 use crate::cluster::records::{ActorRole, Kind};
+use crate::protocols::colleagues::USER_NAME_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -110,15 +111,15 @@ pub fn parse_tenant_name(text: &str) -> Result<String, String> {
     let name: String = text.chars().filter(char::is_ascii_alphanumeric).collect();
     let name = name.to_ascii_lowercase();
     match name.len() {
-        1..=NAME_MAX if name == text => Ok(name),
-        1..=NAME_MAX if name.len() == text.len() => {
+        1..=USER_NAME_MAX if name == text => Ok(name),
+        1..=USER_NAME_MAX if name.len() == text.len() => {
             Err(format!("expected lowercase, as in {name}, because endpoint names are lowercase"))
         }
-        1..=NAME_MAX => Err(format!(
+        1..=USER_NAME_MAX => Err(format!(
             "expected only letters and digits, such as {name}, because '-' separates this name \
              from the rest of an endpoint name"
         )),
-        _ => Err(format!("expected 1 to {NAME_MAX} letters and digits")),
+        _ => Err(format!("expected 1 to {USER_NAME_MAX} letters and digits")),
     }
 }
 
@@ -173,6 +174,3 @@ impl Object for RuleKeys {
         Some(rule)
     }
 }
-
-/// The maximum length of a tenant's name, which leaves half of a DNS label for the rest.
-const NAME_MAX: usize = 32;

@@ -86,6 +86,9 @@ pub struct ListenerAccess {
     pub public_paths: Vec<String>,
     /// The paths to which the agent's own credentials and allowlist are limited, if any.
     pub protected_paths: Vec<String>,
+    /// The users whom a private TCP listener admits beside its own. The server admits them only if
+    /// `restrictions` has [`Restriction::Login`].
+    pub colleagues: Vec<String>,
     /// Whether the listener is on standby, and gets the calls once the other agent disconnects.
     pub takes_over: bool,
 }

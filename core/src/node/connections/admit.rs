@@ -27,7 +27,7 @@ use crate::protocols::http1::framing;
 use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::node::{LINK_PATH, SYNC_PATH};
-use crate::protocols::ws;
+use crate::protocols::{colleagues, resume, ws};
 use crate::routing::{EndpointId, HEADER, Protocol, RouteKey, Routes};
 use alloc::sync::Weak;
 pub(in crate::node) use credentials::Credentials;
@@ -212,8 +212,8 @@ pub(in crate::node) fn relayed_call_endpoint(head: &RequestHead) -> Result<Route
     let endpoint = match (values.next(), values.next()) {
         (Some(value), None) => RouteKey::decode(EndpointId::parse(value)?),
         (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
-        // This call omits the header, so that a node that cannot check tickets rejects it.
-        (None, _) if crate::protocols::resume::is_resume_attempt(head) => {
+        // These calls omit the header, so that a node that cannot check them rejects them.
+        (None, _) if resume::is_resume_attempt(head) || colleagues::is_guest_call(&head.fields) => {
             RouteKey::new(Protocol::Tcp, EndpointId::parse(head.target())?)?
         }
         (None, _) => return Err(Reason::MissingEndpoint),

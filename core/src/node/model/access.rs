@@ -1,12 +1,13 @@
 //! The access that a verified token grants to a connection, and when that access expires.
 
 use crate::access::auth::principal::Principal;
-use crate::access::auth::{Grant, TokenName};
+use crate::access::auth::{EndpointPattern, Grant, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, TokenValidity};
-use crate::cluster::management::Registry;
+use crate::cluster::management::{Registry, Scope, grants};
+use crate::protocols::colleagues::is_user_name;
 use crate::routing::EndpointId;
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
@@ -115,6 +116,31 @@ impl Access {
             .encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split_issuer().0)))
     }
 
+    /// Returns the user's name, if the token is a login with which that user may call `endpoint` as
+    /// a colleague. Any narrower token allows only what it states.
+    pub(in crate::node) fn login_name(
+        &self,
+        registry: &Registry,
+        endpoint: &EndpointId,
+    ) -> Option<&str> {
+        let name = grants::own_subject(self.grant()).filter(|name| is_user_name(name))?;
+        let is_login = if let Some(key) = self.principal.credential_key() {
+            registry.credentials.get(&key).is_some_and(|stored| stored.scope == Scope::Manage)
+        } else {
+            // The signed token of an invite covers all names of its user.
+            [name.into(), format!("{name}-*")].iter().all(|names: &String| {
+                EndpointPattern::parse(names)
+                    .is_ok_and(|names| names.is_within(&self.grant().endpoints, false))
+            })
+        };
+        let is_withdrawn = registry.suspended.get(name).is_some() || self.is_revoked_for(endpoint);
+        (is_login && !is_withdrawn).then_some(name)
+    }
+
+    fn is_revoked_for(&self, endpoint: &EndpointId) -> bool {
+        self.revoked_endpoints.as_ref().is_some_and(|revoked| revoked.contains(endpoint))
+    }
+
     /// Returns the verified claims of the token.
     pub(in crate::node) fn grant(&self) -> &Grant {
         &self.principal.grant
@@ -144,8 +170,7 @@ impl Access {
     /// Returns whether the token covers `endpoint`.
     pub(in crate::node) fn covers_endpoint(&self, endpoint: &EndpointId) -> bool {
         let is_foreign = self.has_subdomains && self.principal.is_foreign_subdomain(endpoint);
-        let is_revoked =
-            self.revoked_endpoints.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
+        let is_revoked = self.is_revoked_for(endpoint);
         let is_taken = self
             .registry
             .iter()

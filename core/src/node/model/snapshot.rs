@@ -139,6 +139,7 @@ impl Snapshot {
         !Arc::ptr_eq(&self.file_rules, &before.file_rules)
             || self.login.as_ref().map(Arc::as_ptr) != before.login.as_ref().map(Arc::as_ptr)
             || !new.rules.changes_since(&old.rules).is_empty()
+            || !new.suspended.changes_since(&old.suspended).is_empty()
             || !new.port_disconnections.changes_since(&old.port_disconnections).is_empty()
             || new.ports.changes_since(&old.ports).iter().any(|key| old.ports.get(key).is_some())
     }

@@ -220,6 +220,9 @@ pub(crate) const ADDRESSES_HEADER: &str = "x-pico-addresses";
 /// The header of a TCP call that identifies the user whose token the entry node has verified.
 pub(crate) const USER_HEADER: &str = "x-pico-user";
 
+/// The header of a TCP call that names the user whose login the entry node has verified.
+pub(crate) const COLLEAGUE_HEADER: &str = "x-pico-colleague";
+
 /// The internal header that carries the identity in a session that the entry node has verified.
 pub(crate) const IDENTITY_HEADER: &str = "x-pico-identity";
 
@@ -260,6 +263,7 @@ pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
         ENTRY_HEADER,
         SESSION_HEADER,
         CHECKED_HEADER,
+        COLLEAGUE_HEADER,
     ]
     .iter()
     .any(|known| is(name, known.as_bytes()))

@@ -149,7 +149,8 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
         return vec![public];
     } else if protocol == TCP {
         let help = "Allow only clients that are logged in as the same user";
-        return vec![public, flag(PRIVATE_ARG, help)];
+        let allow = option(ALLOW_ARG, "USER", "Like --private, but also allow this user's login");
+        return vec![public, flag(PRIVATE_ARG, help), allow.action(ArgAction::Append)];
     }
     vec![
         public,
@@ -183,11 +184,16 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
 
 /// Applies the flags of [`access_flags`].
 fn apply_access_flags(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
-    if matches!(matches.try_get_one::<bool>(PRIVATE_ARG), Ok(Some(true))) {
-        if name == TCP && agent.options.token.is_none() {
-            let why = "--private requires a token; run pico login, or set connect.token-file";
-            return Err(Refusal(why.into()));
-        }
+    let is_private = matches!(matches.try_get_one::<bool>(PRIVATE_ARG), Ok(Some(true)));
+    if name == TCP
+        && agent.options.token.is_none()
+        && (is_private || matches.contains_id(ALLOW_ARG))
+    {
+        let flag = if is_private { PRIVATE_ARG } else { ALLOW_ARG };
+        let why = format!("--{flag} requires a token; run pico login, or set connect.token-file");
+        return Err(Refusal(why));
+    }
+    if is_private {
         agent.set_access(PRIVATE_ARG, ["true"].into_iter()).map_err(Refusal)?;
     }
     if matches!(matches.try_get_one::<bool>(PUBLIC_ARG), Ok(Some(true))) {
@@ -216,10 +222,6 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
         ALLOW_ARG | BASIC_AUTH_ARG | PRIVATE_ARG if command.get_name() == UDP => {
             Some("UDP clients cannot present credentials; use --service.access.networks")
         }
-        ALLOW_ARG if has(PRIVATE_ARG) => Some(
-            "--allow applies only to HTTP, because it needs a browser; for TCP, use --private or \
-             --service.access.networks",
-        ),
         LINK_LIFETIME_ARG if has(PRIVATE_ARG) => {
             Some("--link-lifetime applies only to HTTP; a private TCP endpoint has no link")
         }
@@ -458,7 +460,7 @@ const SHORT_TCP_EXAMPLES: &str = "\
 Examples:
   pico tcp 25565 --public-port
   pico tcp 22 --private
-  pico tcp 5432 --name db
+  pico tcp 5432 --name db --allow bob
       Clients connect with pico forward, as in pico forward alice-db 15432";
 
 /// Omits the subcommands that overlap with `pico http`, `pico tcp` and `pico udp`. Hiding them

@@ -8,7 +8,9 @@ use pico_io::config::ListenerKind;
 pub(super) fn tailor(command: Command) -> Command {
     let (kind, hidden): (_, &[&[&str]]) = match command.get_name() {
         "http" => (ListenerKind::Http, &[TCP_ONLY, HTTP_DUPLICATES]),
-        "tcp" => (ListenerKind::Tcp, &[HTTP_ONLY, &["service.access.private"]]),
+        "tcp" => {
+            (ListenerKind::Tcp, &[HTTP_ONLY, &["service.access.allow", "service.access.private"]])
+        }
         _ => (ListenerKind::Udp, &[HTTP_ONLY, TCP_ONLY, NOT_FOR_UDP]),
     };
     command.mut_args(|arg: Arg| {

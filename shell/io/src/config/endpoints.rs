@@ -15,6 +15,7 @@ use crate::sys::reload::{Change, Reloadable};
 use crate::sys::thread::lock;
 use parse::{NetworkFile, Parsed, USERS_FILE, UsersPath, key_of, parse};
 use pico_core::endpoints::{Authentication, Rule, Rules};
+use pico_core::host::Port;
 use pico_core::internal::rules::{Inheritance, NetworkSet};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,11 +30,10 @@ pub(crate) struct EndpointsFile {
 }
 
 impl EndpointsFile {
-    /// Loads the file, or returns all errors in it. `requires_tokens` is whether the proxy port
-    /// verifies tokens.
+    /// Loads the file, or returns all errors in it. `token_ports` require tokens.
     pub(crate) fn open(
         file: PathBuf,
-        requires_tokens: bool,
+        token_ports: Vec<Port>,
         broken_lists: BrokenLists,
     ) -> Result<Arc<Self>, Vec<String>> {
         let path = file.clone();
@@ -43,7 +43,7 @@ impl EndpointsFile {
             // A reload has previous rules to keep.
             let broken_lists = if previous.is_none() { broken_lists } else { BrokenLists::Fail };
             let text = read_rules(&file).map_err(|why| vec![why])?;
-            let parsed = parse(&file, &text, requires_tokens, broken_lists, previous.as_deref())?;
+            let parsed = parse(&file, &text, &token_ports, broken_lists, previous.as_deref())?;
             Ok(Arc::clone(previous.insert(Arc::new(parsed))))
         };
         let parsed = Reloadable::open(vec![path.clone()], make)?;

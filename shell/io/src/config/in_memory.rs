@@ -76,6 +76,11 @@ fn loaded(server: &Server) -> LoadedServer {
 /// Loads the endpoints file at `path`, for a proxy port that requires no tokens.
 pub fn rules(path: &str, files: Vec<(PathBuf, String)>) -> Result<Rules, Vec<String>> {
     draft::with_files(files, || {
-        Ok(EndpointsFile::open(path.into(), false, super::layers::BrokenLists::Fail)?.rules())
+        Ok(EndpointsFile::open(
+            path.into(),
+            vec![Port::Upstream],
+            super::layers::BrokenLists::Fail,
+        )?
+        .rules())
     })
 }

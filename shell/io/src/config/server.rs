@@ -289,8 +289,7 @@ impl Server {
             }
         }
         if let Some(file) = self.endpoints_file.take() {
-            let requires_tokens = self.node.token_ports.contains(&Port::Proxy);
-            match EndpointsFile::open(file, requires_tokens, broken_lists) {
+            match EndpointsFile::open(file, self.node.token_ports.clone(), broken_lists) {
                 Ok(file) => {
                     self.node.rules = Arc::new(self.node.adapt_rules(&file.rules()));
                     self.endpoints = Some(file);

@@ -115,8 +115,11 @@ pub fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
         return String::new();
     };
     match serde_json::from_slice(body) {
-        Ok(ErrorBody { code, .. }) if code == "no_upstream" || code == "forbidden" => {
-            format!("; if you exposed it yourself with --name, its full name is {name}")
+        Ok(ErrorBody { code, .. }) if code == "no_upstream" => {
+            format!("; its agent is offline, unless you mean your own endpoint {name}")
+        }
+        Ok(ErrorBody { code, error }) if code == "forbidden" && !error.contains("not shared") => {
+            format!("; if you mean an endpoint of your own, use the name {name}")
         }
         Ok(_) | Err(_) => String::new(),
     }

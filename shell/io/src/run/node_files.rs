@@ -17,7 +17,7 @@ use crate::transport::stream::TransportFactory;
 use crate::transport::tls::{CertificateSummary, Expiry, RenewalUrgency, TlsPort};
 use pico_core::endpoints::Rules;
 use pico_core::gossip::{Key, Keyring};
-use pico_core::host::Address;
+use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::FileStatus;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
@@ -50,7 +50,8 @@ pub(super) fn watch(
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
     let proxies = server.trusted_proxies_file.clone();
-    mailboxes.send_to_control_plane(endpoints_digest(&server.node.rules));
+    let requires_tokens = server.node.token_ports.contains(&Port::Proxy);
+    mailboxes.send_to_control_plane(endpoints_digest(&server.node.rules, requires_tokens));
     mailboxes.send_to_control_plane(cluster_keys_digest(&server.keyring));
     if cluster_keys.is_some() {
         mailboxes.send_to_control_plane(first_cluster_key_digest(&server.keyring));
@@ -112,7 +113,7 @@ pub(super) fn watch(
                 if let Some(warning) = no_provider.take_if(|_| rules.uses_login()) {
                     log::suspicious_setting(&warning);
                 }
-                mailboxes.send_to_control_plane(endpoints_digest(&rules));
+                mailboxes.send_to_control_plane(endpoints_digest(&rules, requires_tokens));
                 mailboxes.send(Address::Node, Message::set_rules(rules));
             });
             invalid.extend(keys.into_iter().map(String::from));
@@ -215,8 +216,11 @@ fn login_digest_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + u
     }
 }
 
-fn endpoints_digest(rules: &Rules) -> ToControlPlane {
-    ToControlPlane::ConfigDigest("proxy.endpoints-file".into(), rules_digest(rules))
+fn endpoints_digest(rules: &Rules, requires_tokens: bool) -> ToControlPlane {
+    ToControlPlane::ConfigDigest(
+        "proxy.endpoints-file".into(),
+        rules_digest(rules, requires_tokens),
+    )
 }
 
 fn cluster_keys_digest(keys: &Keyring) -> ToControlPlane {

@@ -253,7 +253,12 @@ fn settings_of_another_command_are_reported(on: &'static Runtime) {
         let run = Run::of(machine.command("config show agent").env(variable, "true"), "");
         assert!(run.code == Some(code) && run.err.contains(meant), "{run:?}");
     }
-    machine.run("tcp 1 --allow user:1").refused("--private");
+    let allow = |command: &str| machine.run(&format!("{command} --connect.token a.b.c"));
+    allow("tcp 1 --allow user:1").refused("--private");
+    allow("tcp 1 --allow bob --public").refused("conflicts");
+    allow("tcp 1 --allow bob --public-port").refused("--allow");
+    allow("udp 1 --service.access.allow bob").refused("UDP");
+    allow("http 1 --allow bob").refused("pico rule set");
     machine.run("tcp 1 --basic-auth a:b").refused("--private");
 }
 

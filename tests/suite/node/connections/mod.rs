@@ -7,6 +7,7 @@ mod api_keys;
 mod caching;
 mod call_queue;
 mod chunked_upgrades;
+mod colleagues;
 mod declarations;
 mod error_pages;
 mod forwarded;

@@ -220,8 +220,9 @@ impl Findings {
         if *way == Way::Http && name.parse().is_ok_and(|id| after.hides_public_agent(&id)) {
             self.public_agents.insert(name.clone());
         }
-        let needed_token =
-            old.has(|one| matches!(one, Requirement::Token | Requirement::Private(_)));
+        let needed_token = old.has(|one| {
+            matches!(one, Requirement::Token | Requirement::Private(_) | Requirement::Colleagues(_))
+        });
         let refuses_tokens = new.has(|one| {
             matches!(
                 one,

@@ -212,6 +212,9 @@ fn describe(
             format!("clients need a token, or a login from {}", list(accounts.entries().collect()))
         }
         Requirement::Private(_) => "clients need a token of the endpoint's user".into(),
+        Requirement::Colleagues(_) => {
+            "clients need a token of the endpoint's user, or the login of a user in --allow".into()
+        }
         Requirement::AgentCredentials(_) => {
             "clients need a password, login or private link, unless the agent exempts the path"
                 .into()

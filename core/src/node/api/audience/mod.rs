@@ -12,9 +12,8 @@ pub(in crate::node) use changes::{AccessChanges, Comparison};
 pub(in crate::node) use explain::ExplainQuery;
 pub(in crate::node) use rule_names::similar_tenant;
 
-use crate::access::endpoints::EffectiveRule;
-use crate::access::endpoints::Rules;
 use crate::access::endpoints::audience::{Audience, Condition, Requirement, Source};
+use crate::access::endpoints::{Authentication, EffectiveRule, Rules};
 use crate::basics::prelude::*;
 use crate::cluster::history::History;
 use crate::cluster::management::owning_tenant;
@@ -52,6 +51,8 @@ pub(in crate::node) enum Way {
 pub(in crate::node) enum Agents {
     Undeclared,
     Protected,
+    /// A private TCP agent that also admits other users.
+    Shared,
     Declared(Declaration),
     /// An agent may return with any declaration.
     Offline,
@@ -89,12 +90,10 @@ impl<'a> EffectiveAccess<'a> {
             Agents::Protected if is_http => {
                 audience.require(Requirement::AgentCredentials(name), AGENT);
             }
-            Agents::Protected => {
-                let has_password = audience.has(|one| matches!(one, Requirement::Password(_)));
-                audience.require(Requirement::Private(name), AGENT);
-                if has_password || way != Way::Connect {
-                    audience.require(Requirement::Impossible(NEEDS_OWNER_TOKEN), AGENT);
-                }
+            Agents::Protected | Agents::Shared => {
+                let is_shared =
+                    agents == Agents::Shared && rule.as_ref().is_none_or(admits_other_users);
+                add_private_agent(&mut audience, name, way, is_shared);
             }
             Agents::Declared(Declaration::Networks | Declaration::PortWithNetworks) => {
                 audience.require(Requirement::AgentNetworks(name), AGENT);
@@ -117,7 +116,8 @@ impl<'a> EffectiveAccess<'a> {
                 Agents::Offline => (Requirement::Declaration(name), DEFAULT),
                 Agents::Declared(Declaration::Public) => (Requirement::Nothing, PUBLIC_FLAG),
                 Agents::Declared(Declaration::Networks | Declaration::PortWithNetworks)
-                | Agents::Protected => return audience,
+                | Agents::Protected
+                | Agents::Shared => return audience,
             };
             let scope = rule.map(|rule| rule.exempt_scope()).unwrap_or_default();
             audience.conditions.push(Condition { requirement, scope, source });
@@ -202,7 +202,7 @@ impl<'a> EffectiveAccess<'a> {
         let protects = |rules: &Rules| {
             let rule = rules.of(id);
             let needs_credentials = match &rule {
-                Some(rule) => rule.authentication().is_required(self.snapshot.requires_tokens),
+                Some(rule) => rule.requires_credentials(self.snapshot.requires_tokens),
                 None => self.snapshot.requires_tokens,
             };
             needs_credentials || rule.is_some_and(|rule| rule.has_allowlist())
@@ -223,6 +223,36 @@ impl<'a> EffectiveAccess<'a> {
 
     pub(in crate::node) fn is_online(self, id: &EndpointId, protocol: Protocol) -> bool {
         !self.routes.upstreams(&RouteKey { protocol, id: id.clone() }).is_empty()
+    }
+}
+
+/// Returns whether a rule lets the logins of other users reach a TCP agent.
+fn admits_other_users(rule: &EffectiveRule<'_>) -> bool {
+    match rule.authentication() {
+        Authentication::Public => true,
+        Authentication::Token => !rule.decides_authentication(),
+        Authentication::Login(list) => !list.colleagues().is_empty(),
+        Authentication::Basic(_) | Authentication::Link(_) => false,
+    }
+}
+
+/// Adds the condition of a private TCP agent, which admits other users if it `is_shared`.
+fn add_private_agent<'a>(audience: &mut Audience<'a>, name: &'a str, way: Way, is_shared: bool) {
+    if is_shared {
+        // The login of such a user replaces the token that the server requires by default.
+        audience.conditions.retain(|one| !matches!(one.requirement, Requirement::Token));
+        audience.require(Requirement::Colleagues(name), AGENT);
+    } else {
+        // The agent refuses the users whom a rule lists.
+        for condition in &mut audience.conditions {
+            if let Requirement::Login(_) = condition.requirement {
+                condition.requirement = Requirement::Token;
+            }
+        }
+        audience.require(Requirement::Private(name), AGENT);
+    }
+    if way != Way::Connect || audience.has(|one| matches!(one, Requirement::Password(_))) {
+        audience.require(Requirement::Impossible(NEEDS_OWNER_TOKEN), AGENT);
     }
 }
 

@@ -124,6 +124,15 @@ fn other_uses(tx: &Transaction<'_>, tenant: &str) -> Vec<String> {
             uses.insert(format!("rule {} in the endpoints file", rule.endpoint.as_str()));
         }
     }
+    // The rules that allowed a deleted user would admit the name's next holder.
+    if tx.owner_epoch(tenant) > 0 {
+        let managed = tx.registry().rules.iter().map(|(_, rule)| rule);
+        for rule in managed.chain(tx.node.snapshot.rules.file()) {
+            if rule.allow_list().is_some_and(|list| list.has_colleague(tenant)) {
+                uses.insert(format!("rule {} allows {tenant}", rule.endpoint.as_str()));
+            }
+        }
+    }
     let domains = &tx.index.domains;
     let mut keys: Vec<_> = domains.keys_for_tenant(tenant).collect();
     // A domain can also lead one of the tenant's own host names to somebody else.

@@ -60,18 +60,14 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let mut rule = parse(body, users, entry.object.as_ref())?;
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
+    let valid = valid.and_then(|_| rule.check_verifiable(&tx.node.config.token_ports));
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.message))?;
     let old = entry.object.as_ref();
     rule_effects::reject_inherited_grants(tx, &pattern, old, &rule)?;
     rule_effects::default_inherit(tx, &pattern, old, &mut rule)?;
     rule_effects::reject_ignored_credentials(tx, &pattern, old, &rule)?;
-    // A node closes an endpoint whose rule has an unknown key.
-    let is_unknown =
-        |key: &&Key| tx.node.oldest_version.is_some_and(|version| version < key.since_version);
-    // A stored key must not prevent other changes, such as the removal of a user.
-    let is_added = |key: &&Key| key.is_set(&rule) && !old.is_some_and(|old| key.is_set(old));
-    if let Some(key) = KEYS.iter().filter(is_unknown).find(is_added) {
-        let why = format!("nothing was changed: a node is too old for {}; upgrade it", key.name);
+    if let Some(addition) = unsupported_addition(tx, old, &rule) {
+        let why = format!("nothing was changed: a node is too old for {addition}; upgrade it");
         return Err(Error::new(409, "unsupported_node", why));
     }
     let is_new = entry.object.is_none();
@@ -118,6 +114,29 @@ pub(in crate::node) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error>
     rule_effects::review_access(tx, &pattern, entry.object.as_ref(), None)?;
     tx.save_and_audit((key, key), &mut entry, None)?;
     Ok(Output::deleted())
+}
+
+/// Names a key or value that `new` adds, and for which the oldest node would close the endpoint.
+fn unsupported_addition(
+    tx: &Transaction<'_>,
+    old: Option<&RuleKeys>,
+    new: &RuleKeys,
+) -> Option<&'static str> {
+    let oldest = tx.node.oldest_version?;
+    // A stored key must not prevent other changes, such as the removal of a user.
+    let is_added = |has: &dyn Fn(&RuleKeys) -> bool| has(new) && !old.is_some_and(has);
+    if oldest < TOKEN_RULES_VERSION {
+        if is_added(&RuleKeys::names_colleagues) {
+            return Some("a user's name in allow");
+        }
+        if !tx.node.snapshot.requires_tokens
+            && is_added(&|rule| rule.access == Some(AccessMode::Token))
+        {
+            return Some("access: token");
+        }
+    }
+    let mut unknown = KEYS.iter().filter(|key| oldest < key.since_version);
+    unknown.find(|key| is_added(&|rule| key.is_set(rule))).map(|key| key.name)
 }
 
 /// Fails if the caller is a tenant who has too many rules to add one with this key.
@@ -244,7 +263,7 @@ fn to_api(
     common
         .warnings
         .add("rule_gap", active.filter(|_| !overridden).and_then(|rule| rules.gaps(&rule)));
-    let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
+    let lacks_provider = rule.names_accounts() && tx.node.snapshot.login.is_none();
     common.warnings.add("no_login_provider", lacks_provider.then_some(NO_PROVIDER_MESSAGE));
     common.warnings.add("suspicious_value", KEYS.iter().flat_map(|key| key.warnings(&mut rule)));
     common.warnings.add("rule_closed", rule.is_closed().then_some(CLOSED_MESSAGE));
@@ -261,6 +280,8 @@ fn to_api(
     Ok(all)
 }
 
+/// The first version whose rules can list users, and require a token that the port does not.
+const TOKEN_RULES_VERSION: [u32; 3] = [0, 2, 0];
 const NO_PROVIDER_MESSAGE: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
 const CLOSED_MESSAGE: &str = "this rule admits nobody, because the tenant that took over its name \
     was deleted; set its users or its access again, or delete it";

@@ -243,7 +243,7 @@ fn is_open(node: &NodeView<'_>, rule: &Rule) -> bool {
     };
     let effective = snapshot.rules.of(&id);
     !is_tcp_only
-        && effective.is_none_or(|rule| !rule.authentication().is_required(snapshot.requires_tokens))
+        && effective.is_none_or(|rule| !rule.requires_credentials(snapshot.requires_tokens))
 }
 
 fn add_endpoints(list: &mut List, problem: &Problem, keys: impl Iterator<Item = RouteKey>) {

@@ -1,7 +1,7 @@
 //! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
 
 use super::{Admission, Refusal, TOKEN_HEADER, find_token};
-use crate::access::auth::Token;
+use crate::access::auth::{Token, verifies_client_tokens};
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::users::PresentedPassword;
@@ -123,6 +123,14 @@ impl Admission {
         Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
     }
 
+    /// Returns the token that a rule requires, whether or not the proxy port does.
+    fn client_token(&self, fields: &Fields, known: Option<&Token>) -> Result<Token, Reason> {
+        if !verifies_client_tokens(&self.config.token_ports) {
+            return Err(Reason::Unauthenticated);
+        }
+        find_token(Port::Proxy, fields, known)
+    }
+
     fn rule_credentials(
         &self,
         rule: &EffectiveRule<'_>,
@@ -132,7 +140,16 @@ impl Admission {
     ) -> Result<Credentials, Refusal> {
         match rule.authentication() {
             Authentication::Public => Ok(Credentials::NotRequired),
-            Authentication::Token => self.port_credentials(fields, known),
+            Authentication::Token if !rule.states_access() => self.port_credentials(fields, known),
+            Authentication::Login(list) if list.has_accounts() => {
+                Ok(match self.client_token(fields, known).ok() {
+                    Some(token) if fields.get(TOKEN_HEADER).is_some() => Credentials::Token(token),
+                    token => Credentials::Login(token),
+                })
+            }
+            Authentication::Token | Authentication::Login(_) => {
+                self.client_token(fields, known).map(Credentials::Token).map_err(Refusal::Token)
+            }
             Authentication::Basic(users) => {
                 let pattern = &rule.authenticating_rule().endpoint;
                 let look_up = |text| PresentedPassword::look_up(users, text, pattern);
@@ -140,14 +157,6 @@ impl Admission {
                     Some((password, check)) => Ok(Credentials::Password(password, check)),
                     None => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
                 }
-            }
-            Authentication::Login(_) => {
-                // The verifier has the keys of the upstream port if the proxy port has none.
-                let can_verify = self.config.token_ports.iter().any(|port| *port != Port::Admin);
-                Ok(match find_token(Port::Proxy, fields, known).ok().filter(|_| can_verify) {
-                    Some(token) if fields.get(TOKEN_HEADER).is_some() => Credentials::Token(token),
-                    token => Credentials::Login(token),
-                })
             }
             Authentication::Link(_) => Err(Refusal::ByRule((Reason::Forbidden, None))),
         }

@@ -2,11 +2,13 @@
 
 use super::Admission;
 use crate::access::auth::Token;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::AgentReport;
 use crate::interface::host::Port;
 use crate::node::connections::shortcuts;
 use crate::node::model::access::Access;
+use crate::protocols::colleagues::Colleagues;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
 use crate::protocols::protection::{self, Declaration, Protection, SharingTerms};
@@ -16,8 +18,6 @@ use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::udp;
 use crate::routing::{EndpointId, Protocol, RouteKey, TunnelState};
-use core::net::IpAddr;
-use core::time::Duration;
 
 /// An agent registration that has passed admission.
 #[derive(Debug)]
@@ -41,6 +41,8 @@ pub(in crate::node) struct AgentOrigin {
     pub(in crate::node) agent_report: AgentReport,
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(in crate::node) private: bool,
+    /// The other users whom a private tunnel accepts.
+    pub(in crate::node) colleagues: Option<Box<Colleagues>>,
     /// The digest of the listener's key, which the tickets of its TCP connections name.
     pub(in crate::node) listener_digest: Option<Digest>,
     /// How long the agent had been running when it registered.
@@ -109,7 +111,9 @@ impl Admission {
         let is_http = key.protocol == Protocol::Http;
         let declaration = Declaration::from_headers(&request.head.fields, is_http);
         let agent_report = AgentReport::read(&request.head.fields);
+        let colleagues = Colleagues::from_headers(&request.head.fields).filter(|_| is_private);
         let state = TunnelState {
+            has_colleagues: colleagues.is_some(),
             protection,
             declaration,
             sharing: SharingTerms::from_headers(&request.head.fields),
@@ -122,6 +126,7 @@ impl Admission {
             on_proxy_port: port == Port::Proxy,
             agent_report,
             private: is_private,
+            colleagues: colleagues.map(Box::new),
             listener_digest: Secret::from_headers(&request.head.fields).map(Secret::digest),
             uptime: DurationHeaderName::Uptime.read(&request.head.fields),
             is_declared: protection >= Protection::Password

@@ -3,6 +3,7 @@
 mod admission;
 mod api;
 mod classify;
+mod colleagues;
 mod local;
 mod login;
 mod proxy;

@@ -9,17 +9,18 @@ use crate::basics::reason::Reason;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
+use crate::cluster::management::Registry;
 use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::AgentOrigin;
 use crate::node::connections::connection::Action;
 use crate::node::model::access::Lease;
-use crate::protocols::checked;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::protection::AccessReport;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc;
+use crate::protocols::{checked, colleagues};
 use crate::routing::{AgentState, RouteKey};
 
 /// The endpoint that a tunnel serves, and the tunnel's health and token.
@@ -66,11 +67,23 @@ impl Registration {
     }
 
     /// Removes the user from the headers of a TCP call, and returns whether that user may connect.
-    pub(super) fn admit_user(&self, fields: &mut Fields) -> bool {
-        let is_owner = |(_, lease): &(Token, Lease)| {
+    pub(super) fn admit_user(&self, fields: &mut Fields, registry: &Registry) -> bool {
+        let is_owner = self.lease.as_deref().is_some_and(|(_, lease)| {
             fields.get(rules::USER_HEADER).is_some_and(|user| lease.access().admits_client(user))
+        });
+        let is_listed = |name| {
+            let deleted_at = registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
+            self.origin.colleagues.as_ref().is_some_and(|list| list.admits(name, deleted_at))
         };
-        let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
+        let is_admitted = if self.origin.private {
+            is_owner || colleagues::caller(fields).is_some_and(is_listed)
+        } else {
+            !colleagues::is_guest_call(fields)
+        };
+        if is_owner {
+            // The agent checks every name that it receives against its current list.
+            fields.retain_by_name(|name| name != rules::COLLEAGUE_HEADER.as_bytes());
+        }
         // A node of 0.1.6 at security level 1 verifies a client's token, but does not mark the call.
         if fields.get(rules::USER_HEADER).is_some() && checked::read(fields).is_none() {
             checked::mark(fields, true);

@@ -149,7 +149,7 @@ impl Precedence {
             let is_refused = needs_declaration
                 && has_declared_agent
                 && !target.is_remote()
-                && agents != Agents::Protected
+                && !matches!(agents, Agents::Protected | Agents::Shared)
                 && !agents.is_declared(key.protocol);
             let cause = cause.or(is_refused.then_some(StandbyCause::Undeclared));
             changes.extend(self.set_standby(key, target, role, cause));
@@ -379,8 +379,10 @@ impl Precedence {
     }
 
     fn agents_behind(&self, routes: &Routes, key: &RouteKey, target: Target) -> Agents {
-        match routes.route(key).advertisement(target).declaration {
+        let advertisement = routes.route(key).advertisement(target);
+        match advertisement.declaration {
             Some(declaration) => Agents::Declared(declaration),
+            None if advertisement.has_colleagues => Agents::Shared,
             None if self.protection(routes, key, target) >= Protection::Password => {
                 Agents::Protected
             }

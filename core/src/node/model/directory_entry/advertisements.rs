@@ -50,6 +50,11 @@ const FIELDS: &[Field] = &[
         read: |to, weight| to.protection = decode_weight(&PROTECTIONS, weight, None),
     },
     Field {
+        prefix: "~co.",
+        write: |from| from.has_colleagues.into(),
+        read: |to, weight| to.has_colleagues = weight > 0,
+    },
+    Field {
         prefix: "~to.",
         write: |from| encode_as_weight(&DECLARATIONS, from.declaration),
         // An unknown declaration may be as wide as any.

@@ -26,6 +26,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Rng;
 use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
+use crate::protocols::colleagues::is_guest_call;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
     EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, Peers, Protocol, RouteKey,
@@ -373,7 +374,11 @@ impl Decision {
 
 /// Names the call's endpoint for the target, if the target is another node.
 fn add_endpoint_header(pending: &mut PendingCall, target: Target) {
-    if target.is_remote() {
+    // A node that does not know guests would pass such a call to any agent. Without the header, it
+    // refuses the call.
+    let is_guest =
+        || pending.endpoint.protocol == Protocol::Tcp && is_guest_call(&pending.head.fields);
+    if target.is_remote() && !is_guest() {
         pending.head.fields.push(HEADER.as_bytes(), pending.endpoint.encode().as_str().as_bytes());
     }
 }

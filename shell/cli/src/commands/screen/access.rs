@@ -6,6 +6,11 @@ use pico_core::log_event::{ListenerAccess, Restriction};
 /// Returns the lines for a listener. `name` precedes each text, and may be empty.
 pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<String> {
     let mut lines = vec![format!("Access     {name}{}", describe(service, access))];
+    if !access.colleagues.is_empty() {
+        let is_effective = access.restrictions.contains(&Restriction::Login);
+        let note = if is_effective { "" } else { COLLEAGUES_REFUSED_MESSAGE };
+        lines.push(format!("Allowed    {name}{}{note}", access.colleagues.join(", ")));
+    }
     if !access.public_paths.is_empty() {
         let paths = access.public_paths.join(", ");
         lines.push(format!("Public     {name}the agent does not protect {paths}"));
@@ -77,6 +82,8 @@ pub(super) const VISITOR_REFUSED_MESSAGE: &str =
     "a visitor was refused, because the site is not published";
 const UDP_NEEDS_PORT_MESSAGE: &str = "this name needs a port (--public-port, pico port \
     add --udp, or the server's proxy.udp), and a rule with access: public if the server would require credentials";
+const COLLEAGUES_REFUSED_MESSAGE: &str =
+    " (refused by the endpoint's rule, or by a node that is too old)";
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; for this one: ";
 const SHARED_ENDPOINT_MESSAGE: &str = "another agent also serves this name, and may accept other \
     clients or passwords; unless that is intended, stop it or choose another name";

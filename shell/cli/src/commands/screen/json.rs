@@ -49,6 +49,7 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
         takes_over,
         public_paths,
         protected_paths,
+        colleagues,
         ..
     } = access;
     let is_public = !standby
@@ -60,6 +61,7 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
         "restrictions": restrictions.iter().map(|restriction| restriction.name()).collect::<Vec<_>>(),
         "public_paths": public_paths,
         "protected_paths": protected_paths,
+        "colleagues": colleagues,
         "complete": complete,
         "shared": shared,
         "standby": standby,

@@ -146,7 +146,7 @@ function editRule(rule) {
       listField(
         "Allowed logins",
         "allow",
-        "One per line, such as *@example.com or group:support",
+        "One per line, such as *@example.com, group:support or the user bob",
         "None",
       ),
     ),

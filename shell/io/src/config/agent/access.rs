@@ -72,7 +72,18 @@ impl Agent {
                     }
                 }
                 let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
-                return self.compile_rule(access, endpoint, link);
+                let rule = self.compile_rule(access, endpoint, link)?;
+                if let Some(Authentication::Login(list)) =
+                    rule.as_ref().map(|rule| &rule.authentication)
+                    && let Some(name) = list.colleagues().first()
+                {
+                    return Err(format!(
+                        "allow: a browser cannot present the pico login of {name}, so name an \
+                         account such as {name}@example.com; for a program that sends the token of \
+                         {name}, omit allow and run pico rule set {endpoint} --allow {name}"
+                    ));
+                }
+                return Ok(rule);
             }
         };
         Err(format!("{conflict}; set only one of them"))
@@ -180,6 +191,25 @@ impl ServiceAccess {
         Ok(())
     }
 
+    /// Returns whether a TCP listener with these keys admits only certain users.
+    pub(super) fn is_private_tcp(&self) -> bool {
+        self.private || self.is_set("allow")
+    }
+
+    /// Removes `allow` from the keys of a TCP listener, which it makes private, and returns the
+    /// users that it lists. An error starts with its key.
+    pub(super) fn take_colleagues(&mut self, id: &EndpointId) -> Result<BTreeSet<String>, String> {
+        self.private = self.is_private_tcp();
+        let rule = self.keys.clone().validate(id.into(), false, false);
+        let rule = rule.map_err(|why| why.to_string())?;
+        Key::find("allow").expect("a key of rules").unset(&mut self.keys);
+        match rule.authentication {
+            Authentication::Login(list) if list.has_accounts() => Err(NO_ACCOUNTS_FOR_TCP.into()),
+            Authentication::Login(list) => Ok(list.colleagues().clone()),
+            _ => Ok(BTreeSet::new()),
+        }
+    }
+
     /// Returns the first key that is set and that only HTTP requests can be checked against.
     pub(super) fn first_http_only_key(&self) -> Option<&'static str> {
         ListenerKey::agent_wide(Section::Access)
@@ -198,7 +228,7 @@ impl ServiceAccess {
     }
 
     /// Returns whether a key of a rule, or else a password, is set.
-    fn is_set(&self, key: &str) -> bool {
+    pub(super) fn is_set(&self, key: &str) -> bool {
         let has_users = self.users_file.is_some() || self.users.is_some();
         Key::find(key).map_or(has_users, |key| key.is_set(&self.keys))
     }
@@ -207,5 +237,7 @@ impl ServiceAccess {
 const LINK_LIFETIME: Duration = Duration::from_hours(24);
 const NO_EFFECT: &str = "has no effect without --allow, --private, a password or an allowlist; for \
     a rule on the server, use pico rule set";
+const NO_ACCOUNTS_FOR_TCP: &str = "allow: a browser login cannot be enforced on a TCP listener; \
+    name users of the server, such as bob, or use --private";
 const NEEDS_PRIVATE: &str =
     "link-lifetime: applies only to a private link; also set access.private (--private)";

@@ -166,7 +166,7 @@ impl ItemReader<'_> {
         self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
         if let Some(entry) = item.first_value(public_ports::KEY) {
             self.errors.ok_or_record(read_value(item, entry, &mut settings));
-            if settings.public_port != PortRequest::Off && settings.access.private {
+            if settings.public_port != PortRequest::Off && settings.access.is_private_tcp() {
                 self.errors.add(item.value_error(entry, public_ports::PRIVATE_CONFLICT));
             }
             self.agent.public_ports.extend(settings.public_port.to_port(&listener.endpoint, kind));
@@ -174,9 +174,10 @@ impl ItemReader<'_> {
         if !is_udp {
             self.errors.ok_or_record(read_health_check(item, kind, &mut settings));
         }
+        let has_http_key = settings.access.first_http_only_key().is_some();
         let added = self.agent.add_raw_listener(listener.clone(), kind, &mut settings);
         match &added {
-            Err(why) if is_udp => self.errors.add(item.error("", why)),
+            Err(why) if is_udp || !has_http_key => self.errors.add(item.error("", why)),
             // `read_keys` has reported a TCP listener's own HTTP restrictions.
             Err(_) if self.agent.defaults.access.first_http_only_key().is_none() => {}
             Err(why) => self.errors.add(item.error("service.", why)),
@@ -294,8 +295,8 @@ fn misplaced_key_error(
             return None;
         }
         (Http, "spa") if flag(&entry.text) == Ok(false) => return None,
-        // `add_raw_listener` refuses this key if it is true.
-        (Udp, "access.private") => return None,
+        // `add_raw_listener` refuses these keys if they are set.
+        (Udp, "access.private" | "access.allow") => return None,
         (Folder, _) => "does not apply to a folder",
         (Http, "proxy-protocol") => tcp::ONLY_TCP,
         (Http, public_ports::KEY) => {

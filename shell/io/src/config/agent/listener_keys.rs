@@ -244,6 +244,7 @@ impl ListenerKey {
         };
         let (key, kinds): (_, &[_]) = match agent.effect {
             Effect::RestrictsClients => (key.security(), &[Http, Folder, Tcp, Udp]),
+            Effect::RestrictsUsers => (key.security(), &[Http, Folder, Tcp]),
             Effect::RestrictsRequests => (key.security(), &[Http, Folder]),
             Effect::ExemptsRequests => (key, &[Http, Folder]),
         };

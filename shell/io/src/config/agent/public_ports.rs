@@ -59,7 +59,7 @@ impl Agent {
         let Some(listener) = self.options.listeners.last_mut() else { return Ok(()) };
         let Some(tcp) = listener.tcp else { return Ok(()) };
         if tcp.private {
-            return Err(format!("{PRIVATE_CONFLICT}; remove this flag or --private"));
+            return Err(format!("{PRIVATE_CONFLICT}; remove this flag, or --private and --allow"));
         }
         listener.public_port = true;
         let endpoint = listener.endpoint.clone();

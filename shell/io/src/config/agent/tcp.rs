@@ -62,7 +62,8 @@ impl Agent {
         let access = &mut settings.access;
         let http_key = access.first_http_only_key();
         let target = if kind == ListenerKind::Udp {
-            if let Some(key) = http_key.or(access.private.then_some("private")) {
+            let user_key = if access.is_set("allow") { "allow" } else { "private" };
+            if let Some(key) = http_key.or(access.is_private_tcp().then_some(user_key)) {
                 return Err(format!(
                     "access.{key}: cannot be enforced on a UDP listener; use access.networks"
                 ));
@@ -73,11 +74,10 @@ impl Agent {
         } else {
             Target::Tcp
         };
+        listener.colleagues =
+            access.take_colleagues(&listener.endpoint).map_err(|why| format!("access.{why}"))?;
         if access.public && access.private {
-            return Err(
-                "access.public: conflicts with access.private (--private); set only one of them"
-                    .into(),
-            );
+            return Err(PUBLIC_CONFLICT.into());
         } else if access.public {
             self.warnings.push(format!("{}: {PUBLIC_ONLY_HTTP}", listener.endpoint));
         }
@@ -201,5 +201,7 @@ const NO_PROXY_PROTOCOL_FOR_UDP: &str = "applies only to TCP listeners; a UDP se
 pub(super) const ONLY_TCP: &str =
     "applies only to TCP listeners; an HTTP service gets the client's address in X-Forwarded-For";
 
+const PUBLIC_CONFLICT: &str = "access.public: conflicts with access.private (--private) and \
+    access.allow (--allow); set only one of them";
 const PUBLIC_ONLY_HTTP: &str = "access.public (--public) opens only HTTP endpoints; to admit \
     clients without a token, use --public-port, or a rule with access: public";

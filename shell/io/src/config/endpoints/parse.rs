@@ -10,6 +10,7 @@ use crate::parse::yaml::Field;
 use crate::sys::reload::Reloadable;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, Rule, Rules};
+use pico_core::host::Port;
 use pico_core::internal::index::PatternIndex;
 use pico_core::internal::rules::{
     AccessMode, Inheritance, InvalidRule, KEYS, Key, NOBODY, NetworkSet, RuleKeys, clean,
@@ -144,7 +145,7 @@ pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
 pub(super) fn parse(
     file: &Path,
     text: &str,
-    requires_tokens: bool,
+    token_ports: &[Port],
     broken_lists: BrokenLists,
     previous: Option<&Parsed>,
 ) -> Result<Parsed, Vec<String>> {
@@ -177,7 +178,7 @@ pub(super) fn parse(
             let key = Key::find("networks").expect("a key of rules");
             key.set(&mut keys, &NOBODY.to_string()).expect("a valid network");
         }
-        let valid = value.validate(file, endpoint, keys, requires_tokens, flaws);
+        let valid = value.validate(file, endpoint, keys, token_ports, flaws);
         let Some((mut rule, users)) = valid else { return Ok(()) };
         if is_ban {
             rule.inheritance = Inheritance::Implied;
@@ -271,7 +272,7 @@ impl RawRule {
         file: &Path,
         endpoint: EndpointPattern,
         mut keys: RuleKeys,
-        requires_tokens: bool,
+        token_ports: &[Port],
         flaws: &mut FileErrors,
     ) -> Option<(Rule, Option<UsersPath>)> {
         let mut users = None;
@@ -304,7 +305,8 @@ impl RawRule {
         if flaws.len() > before {
             return None;
         }
-        match keys.validate(endpoint, users.is_some(), requires_tokens) {
+        let valid = keys.validate(endpoint, users.is_some(), token_ports.contains(&Port::Proxy));
+        match valid.and_then(|rule| keys.check_verifiable(token_ports).map(|()| rule)) {
             Ok(rule) => Some((rule, users)),
             Err(InvalidRule { key, message }) => {
                 let key = if key == "users" { USERS_FILE } else { key };
@@ -330,7 +332,7 @@ mod tests {
     use pico_core::routing::PublicUrl;
 
     fn parsed(text: &str) -> Result<Rules, String> {
-        let parsed = parse(Path::new("/e.yaml"), text, true, BrokenLists::Fail, None)
+        let parsed = parse(Path::new("/e.yaml"), text, &[Port::Proxy], BrokenLists::Fail, None)
             .map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.build_rules(&BTreeMap::new()))
     }
@@ -416,9 +418,9 @@ mod tests {
             assert_eq!(why.lines().count(), 1, "{why}");
         }
         let why =
-            parse(Path::new("e"), "- endpoint: a\n  access: token", false, BrokenLists::Fail, None)
+            parse(Path::new("e"), "- endpoint: a\n  access: token", &[], BrokenLists::Fail, None)
                 .unwrap_err();
-        assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
+        assert!(why[0].contains("e:2: access: needs tokens"), "{why:?}");
     }
 
     #[test]
@@ -428,9 +430,14 @@ mod tests {
             ("endpoint: a, paths: [/a, '/users/:id'], methods: ALL", 2),
             ("endpoint: a, allow: ['group:a,b', 'group:cn=a,ou=b', a@a..com]", 2),
         ] {
-            let parsed =
-                parse(Path::new("e"), &format!("- {{{rule}}}"), true, BrokenLists::Fail, None)
-                    .unwrap();
+            let parsed = parse(
+                Path::new("e"),
+                &format!("- {{{rule}}}"),
+                &[Port::Proxy],
+                BrokenLists::Fail,
+                None,
+            )
+            .unwrap();
             assert_eq!(parsed.warnings.len(), warnings, "{:?}", parsed.warnings);
         }
     }

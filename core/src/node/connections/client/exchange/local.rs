@@ -112,16 +112,20 @@ impl Exchange {
             return self.refuse(client, reason);
         }
         let rule = endpoint.and_then(|id| self.current_rule(&client.admission, id));
-        if self.request.connect_method.is_some() && client.config.requires_tcp_token(rule.as_ref())
-        {
+        let is_tcp = self.request.connect_method.is_some();
+        if is_tcp && client.config.requires_tcp_token(rule.as_ref()) {
             self.set_refused_by(Refuser::new("security-level"));
             return self.refuse_with_message(client, reason, &TCP_TOKEN_MESSAGE);
         }
+        let is_unlisted = is_tcp && reason == Reason::Forbidden;
         let rule = rule.filter(EffectiveRule::states_access).map(|rule| rule.authenticating_rule());
         self.set_refused_by(match rule {
             Some(rule) => describe_rule(&rule.endpoint, "access"),
             None => Refuser::new("proxy.auth"),
         });
+        if is_unlisted {
+            return self.refuse_with_message(client, reason, &UNLISTED_MESSAGE);
+        }
         self.refuse(client, reason);
     }
 
@@ -140,7 +144,7 @@ impl Exchange {
     }
 
     /// Returns the rules for the protocol and the path of the request in flight.
-    fn current_rule<'a>(
+    pub(super) fn current_rule<'a>(
         &self,
         admission: &'a Admission,
         id: &EndpointId,
@@ -359,7 +363,9 @@ const UNDECLARED_TITLE: &str = "This site is not published";
 const UNDECLARED_MESSAGE: &str = "this endpoint is not public; its owner can add --public to admit \
     anyone, or --private, --basic-auth or --allow to admit some visitors";
 const TCP_TOKEN_MESSAGE: &str = "on this server, a TCP endpoint requires a token that covers it, \
-    unless its rule has access: public";
+    or the pico login of a user in its --allow, unless its rule has access: public";
+const UNLISTED_MESSAGE: &str = "the token does not cover this endpoint: to connect with your own \
+    pico login, ask the endpoint's owner to add your name with pico rule set --allow";
 
 /// Returns the reason of an error response that an agent generated itself.
 fn agent_error_reason(head: &ResponseHead) -> Option<Reason> {

@@ -52,9 +52,8 @@ impl Exchange {
         let (version, end, upgrade) = match kind {
             CallKind::Http { version, end, upgrade } => (version, end, upgrade),
             CallKind::Tcp(mut head) => {
-                if let Some(access) = access {
-                    head.fields
-                        .push(rules::USER_HEADER.as_bytes(), access.client_digest().as_bytes());
+                if let Some(token) = token {
+                    token.write_user_headers(&client.admission.snapshot.registry, &mut head.fields);
                 }
                 if let Some(admitted) = &call.admitted {
                     admitted.forwarded.write(&mut head.fields);

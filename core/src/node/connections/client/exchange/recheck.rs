@@ -29,6 +29,11 @@ impl Exchange {
             self.end_session(client, &Error::SessionEnded);
             return true;
         }
+        if self.has_lost_standing(client) {
+            let endpoint = key.id.clone();
+            self.withdraw_access(client, endpoint, Withdrawal::Visitor(Reason::Forbidden));
+            return true;
+        }
         let rule = client.admission.rule(&key.id, self.request.connect_method.is_some());
         let rule = rule.as_ref();
         let Err(cause) = admitted.recheck(rule, self.recheck_context(client, rule)) else {

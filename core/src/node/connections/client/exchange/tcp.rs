@@ -2,6 +2,7 @@
 
 use super::Exchange;
 use super::admission::{CallKind, UnadmittedCall};
+use super::colleagues::explain_refusal;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::log_event::Refuser;
@@ -88,6 +89,12 @@ impl Exchange {
         {
             return;
         }
+        if serial == self.serial
+            && let Some(why) = self.guest_name().and_then(|name| explain_refusal(name, &event))
+        {
+            self.set_refused_by(Refuser::with_key("access", "allow"));
+            return self.refuse_with_message(client, Reason::Forbidden, &why);
+        }
         let Some(open) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
             return;
         };
@@ -129,8 +136,8 @@ impl Exchange {
     }
 }
 
-const PRIVATE_MESSAGE: &str = "this endpoint is private: it requires a token of the user who exposes it; a credential with \
-     the scope connect must name it with --endpoint";
+const PRIVATE_MESSAGE: &str = "this endpoint is private: it requires a token of the user who exposes it, or the \
+     login of a user in its --allow; a credential with the scope connect must name it with --endpoint";
 const SERVES_HTTP_MESSAGE: &str =
     "this endpoint serves HTTP, not TCP: send an HTTP request, or expose it with pico agent tcp";
 const SERVES_TCP_MESSAGE: &str =

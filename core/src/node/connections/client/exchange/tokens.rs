@@ -2,15 +2,18 @@
 
 use super::Exchange;
 use super::admission::{Interruption, PendingCheck};
+use super::colleagues::Standing;
 use crate::access::auth::{Revocation, Token, TokenName};
 use crate::access::quotas::{Owner, Quota};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
+use crate::cluster::management::Registry;
 use crate::interface::host::Port;
 use crate::node::connections::check::Check;
 use crate::node::connections::client::Client;
 use crate::node::model::access::Access;
 use crate::protocols::head::Fields;
+use crate::protocols::http1::rules::{COLLEAGUE_HEADER, USER_HEADER};
 use crate::protocols::resume::ResumeReason;
 use crate::routing::EndpointId;
 
@@ -23,6 +26,8 @@ pub(in crate::node::connections::client) struct PresentedToken {
     freshness: Freshness,
     /// The endpoint that was requested with the token.
     endpoint: EndpointId,
+    /// Why the verified token is valid for that endpoint.
+    standing: Standing,
 }
 
 /// Whether the result of verifying a token is still current.
@@ -44,6 +49,11 @@ impl PresentedToken {
         self.access.as_ref()
     }
 
+    /// Returns whether the token covers its endpoint, and is not merely the login of another user.
+    fn covers_endpoint(&self) -> bool {
+        self.standing == Standing::Holder
+    }
+
     /// Removes the token from `Authorization` if the cluster has issued it, because the service could
     /// use it for other endpoints. A service may itself verify the token of an identity provider.
     pub(super) fn remove_from(&self, fields: &mut Fields) {
@@ -53,14 +63,26 @@ impl PresentedToken {
         }
     }
 
+    /// Names the user of a TCP call to the node that holds the tunnel.
+    pub(super) fn write_user_headers(&self, registry: &Registry, fields: &mut Fields) {
+        let Some(access) = self.access() else { return };
+        if self.covers_endpoint() {
+            fields.push(USER_HEADER.as_bytes(), access.client_digest().as_bytes());
+        }
+        if let Some(name) = access.login_name(registry, &self.endpoint) {
+            fields.push(COLLEAGUE_HEADER.as_bytes(), name.as_bytes());
+        }
+    }
+
     /// Returns whether this is the given token on the given port.
     pub(super) fn matches(&self, at: &(Port, Token)) -> bool {
         self.key == *at
     }
 
-    /// Returns whether a later request with the same token can skip its verification.
+    /// Returns whether a later request with the same token can skip its verification. The access of
+    /// a colleague also depends on the rules.
     pub(super) fn is_current(&self) -> bool {
-        self.access.is_some() && self.freshness == Freshness::Current
+        self.access.is_some() && self.freshness == Freshness::Current && self.covers_endpoint()
     }
 }
 
@@ -99,8 +121,9 @@ impl Exchange {
         let check = Check::Token(key.0, key.1.clone(), Some(owner));
         let endpoint = endpoint.clone();
         let freshness = Freshness::Current;
+        let standing = Standing::Holder;
         self.request.token =
-            Some(Box::new(PresentedToken { key, access: None, freshness, endpoint }));
+            Some(Box::new(PresentedToken { key, access: None, freshness, endpoint, standing }));
         check
     }
 
@@ -111,9 +134,9 @@ impl Exchange {
         access: Result<Access, Reason>,
     ) -> Result<Access, Reason> {
         let mut presented = self.request.token.take().expect("the decision is about this token");
-        let access = access?
-            .check_not_expired(client.clock.now())?
-            .check_endpoint_allowed(&presented.endpoint)?;
+        let access = access?.check_not_expired(client.clock.now())?;
+        presented.standing = Standing::of(self, client, &access, &presented.endpoint)?;
+        self.request.is_checked &= presented.standing != Standing::Guest;
         presented.access = Some(access.clone());
         presented.freshness = Freshness::Current;
         self.request.token = Some(presented);
@@ -131,6 +154,21 @@ impl Exchange {
         *port == Port::Proxy || access.principal().tenant().is_some()
     }
 
+    /// Returns whether the call belongs to a colleague who is no longer admitted.
+    pub(super) fn has_lost_standing(&self, client: &Client) -> bool {
+        let presented = self.request.token.as_deref().filter(|token| !token.covers_endpoint());
+        let Some(PresentedToken { access: Some(access), endpoint, .. }) = presented else {
+            return false;
+        };
+        Standing::recheck(self, client, access, endpoint).is_err()
+    }
+
+    /// Returns the user whose call only an agent can admit, if this is such a call.
+    pub(super) fn guest_name(&self) -> Option<&str> {
+        let presented = self.request.token.as_deref()?;
+        presented.access().filter(|_| presented.standing == Standing::Guest).map(Access::name)
+    }
+
     /// Returns the subject of the client's token, if there is a per-token rate limit.
     pub(super) fn rate_limit_subject(&self, client: &Client) -> Option<TokenName> {
         client.config.quotas.get(Quota::TokenRequests)?;
@@ -139,14 +177,19 @@ impl Exchange {
 
     /// Handles a new result for the presented token, for which no request waits.
     pub(super) fn on_reverified(&mut self, client: &mut Client, access: Result<Access, Reason>) {
-        let presented = self.request.token.as_mut().expect("the decision is about this token");
+        let presented = self.request.token.as_ref().expect("the decision is about this token");
         // Other results are for new requests on this connection, whose token may have expired.
         if presented.freshness != Freshness::Rechecking {
             return;
         }
+        let result = access.and_then(|access| {
+            Ok((Standing::recheck(self, client, &access, &presented.endpoint)?, access))
+        });
+        let presented = self.request.token.as_mut().expect("the decision is about this token");
         presented.freshness = Freshness::Stale;
-        match access.and_then(|access| access.check_endpoint_allowed(&presented.endpoint)) {
-            Ok(access) => {
+        match result {
+            Ok((standing, access)) => {
+                presented.standing = standing;
                 presented.access = Some(access);
                 presented.freshness = Freshness::Current;
             }

@@ -47,7 +47,7 @@ impl AgentConnection {
             }
             if let StreamEvent::Request { head, .. } = &mut event
                 && is_tcp_or_udp_request(head)
-                && !registration.admit_user(&mut head.fields)
+                && !registration.admit_user(&mut head.fields, &self.admission.snapshot.registry)
             {
                 let refusal = StreamEvent::Response { head: build_private_refusal(), end: true };
                 return self.actions.push_back(Action::ToCaller(call, refusal));
