@@ -62,6 +62,8 @@ pub(super) enum Timer {
     Dns(NameId),
     /// The next attempt to connect for the calls that wait for a backend's service.
     ServiceRetry(BackendKey),
+    /// The next step for the calls that wait for their turn to connect to a service.
+    Pacing,
     /// Queued registrations can dial again after a proxy authentication backoff.
     ProxyAuthBackoff,
     Shortcuts,

@@ -475,6 +475,7 @@ impl AgentMachine {
                     services.connect(cx, call);
                 }
             }),
+            Timer::Pacing => self.with_call_context(Services::on_pacing_timer),
             Timer::ProxyAuthBackoff => self.tunnels.start_queued_dials(io),
             Timer::Shortcuts => self.shortcuts.on_timer(),
             Timer::Handovers => {

@@ -24,6 +24,7 @@ pub(crate) mod kit;
 mod laws;
 mod listeners;
 mod outages;
+mod pacing;
 mod passwords;
 mod pool_laws;
 mod proxy;

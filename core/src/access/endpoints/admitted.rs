@@ -19,7 +19,7 @@ use http::Method;
 #[derive(Clone, Debug)]
 pub(crate) struct AdmittedRequest {
     /// The client's address, if it is known.
-    client: Option<IpAddr>,
+    pub(crate) client: Option<IpAddr>,
     pub(crate) forwarded: ForwardedAddresses,
     /// The method and the path. TCP connections and UDP flows have neither.
     http: Option<(Method, Path)>,

@@ -1,12 +1,13 @@
 //! HTTP/1 connections to local services, each of which carries one call at a time.
 
 use super::keep_alive_stats::KeepAliveStats;
+use super::pacing::{Client, Pacer, STEP_INTERVAL};
 use super::pool::{IdleConn, Pool, keep_alive_timeout};
 use super::route::{DialStep, Route, ServiceConnState};
 use crate::agent::backends::{BackendKey, PerBackend};
 use crate::agent::calls::{Call, CallContext, CallId};
 use crate::agent::dns_cache::NameId;
-use crate::agent::io::{Connection, Io, next_deadline};
+use crate::agent::io::{Connection, Io, Timer, next_deadline};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
@@ -27,6 +28,7 @@ pub(super) struct Http1Connections {
     /// The connection pool of each service that has been dialed.
     pools: BTreeMap<NameId, Pool>,
     keep_alive_stats: PerBackend<KeepAliveStats>,
+    pacer: Pacer,
     limits: Arc<Limits>,
 }
 
@@ -64,11 +66,12 @@ struct Conn {
 }
 
 impl Http1Connections {
-    pub(super) const fn new(limits: Arc<Limits>) -> Self {
+    pub(super) fn new(limits: Arc<Limits>) -> Self {
         Self {
             conns: ConnMap::new(),
             pools: BTreeMap::new(),
             keep_alive_stats: PerBackend::new(),
+            pacer: Pacer::default(),
             limits,
         }
     }
@@ -139,6 +142,11 @@ impl Http1Connections {
         }
     }
 
+    /// Forgets a call that the server has reset.
+    pub(super) fn forget_call(&mut self, id: CallId) {
+        self.pacer.forget(id);
+    }
+
     /// Passes a stream event from the caller to a connection.
     pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, event: StreamEvent) {
         let Some(local) = self.conns.get_mut(conn) else {
@@ -148,18 +156,60 @@ impl Http1Connections {
         io.mark_dirty(conn);
     }
 
-    /// Sends a call on an idle connection, or opens a new one. A retry always gets a new one.
+    /// Sends a call on an idle connection, or opens a new one when it is the call's turn.
     pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
-        if call.request.retries() > 0 || !self.try_reuse_idle(cx.io, id, call) {
-            let next = call.route.resolve(cx.io, id, call.request.peer());
-            let route = call.route;
-            self.dial(cx, id, route, next);
+        if self.try_reuse_idle(cx.io, id, call) {
+            return;
+        }
+        // A replay has no client, and an in-process service has no backlog.
+        let address = call.admitted.as_ref().and_then(|admitted| admitted.client);
+        let Some(address) = address.filter(|_| !call.route.is_in_process()) else {
+            return self.open_connection(cx, id);
+        };
+        let client = (call.route.backend, address);
+        self.pacer.enqueue(cx.io.now(), client, id);
+        self.start_waiting_calls(cx, client, 0);
+    }
+
+    pub(super) fn on_pacing_timer(&mut self, cx: &mut CallContext<'_>) {
+        for (client, extra) in self.pacer.step(cx.io.now()) {
+            self.start_waiting_calls(cx, client, extra);
         }
     }
 
-    /// Sends a call on an idle connection. Returns `false` if no suitable connection exists.
+    /// Starts a client's waiting calls on idle connections, and on new ones up to the client's limit
+    /// and `extra` more.
+    fn start_waiting_calls(&mut self, cx: &mut CallContext<'_>, client: Client, mut extra: usize) {
+        while let Some(id) = self.pacer.next_waiting(client) {
+            if cx.calls.get_mut(id).is_none_or(|call| self.try_reuse_idle(cx.io, id, call)) {
+                self.pacer.forget(id);
+                continue;
+            }
+            if self.pacer.is_at_limit(client) {
+                if extra == 0 {
+                    return cx.io.timers.schedule(Timer::Pacing, Some(cx.io.now() + STEP_INTERVAL));
+                }
+                extra -= 1;
+            }
+            self.pacer.start_dial(cx.io.now(), client);
+            self.open_connection(cx, id);
+        }
+    }
+
+    fn open_connection(&mut self, cx: &mut CallContext<'_>, id: CallId) {
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        let next = call.route.resolve(cx.io, id, call.request.peer());
+        let route = call.route;
+        self.dial(cx, id, route, next);
+    }
+
+    /// Sends a call on an idle connection. Returns `false` if no suitable connection exists. A retry
+    /// always needs a new one.
     fn try_reuse_idle(&mut self, io: &mut Io, id: CallId, call: &mut Call) -> bool {
+        if call.request.retries() > 0 {
+            return false;
+        }
         let Route { service, backend, .. } = call.route;
         let Some(pool) = self.pools.get_mut(&service) else { return false };
         let seen = self.keep_alive_stats.at_mut(backend);
@@ -188,7 +238,12 @@ impl Http1Connections {
     ) {
         match next {
             DialStep::AwaitLookup => {}
-            DialStep::Fail(fault) => cx.on_unreachable(id, fault),
+            DialStep::Fail(fault) => {
+                cx.on_unreachable(id, fault);
+                for waiting in self.pacer.on_unreachable(id) {
+                    cx.on_unreachable(waiting, fault);
+                }
+            }
             DialStep::Dial(conn, to) => {
                 // If the service does not respond in time, an idle connection is evicted to unblock
                 // the new one.
@@ -206,9 +261,15 @@ impl Http1Connections {
         local.http = Some(client::Machine::new(cx.io.now(), Arc::clone(&self.limits)));
         local.deadline = None;
         cx.listeners.set_reachable(cx.io, local.backend);
-        match local.call.and_then(|id| cx.calls.get_mut(id)) {
-            Some(call) => local.send_request(cx.io, conn, call),
-            None => debug_assert!(false, "a dial ends with its call"),
+        let Some((id, call)) = local.call.and_then(|id| Some((id, cx.calls.get_mut(id)?))) else {
+            return debug_assert!(false, "a dial ends with its call");
+        };
+        local.send_request(cx.io, conn, call);
+        if cx.io.is_plain_tcp(conn) {
+            self.pacer.on_connected(id);
+        } else if let Some(client) = self.pacer.on_accepted(cx.io.now(), id) {
+            // The service itself has completed the TLS handshake.
+            self.start_waiting_calls(cx, client, 0);
         }
     }
 
@@ -241,9 +302,9 @@ impl Http1Connections {
         // not read.
         let in_process = self.conns.get(conn).is_some_and(|local| local.bound_peer.is_some());
         let sent = self.has_sent_request_bytes(conn) && !(in_process && fault == Fault::Refused);
-        if let Some(id) = self.close(cx.io, conn)
-            && cx.retry_or_fail(id, Reason::ConnectionLost, reused, sent)
-        {
+        let Some(id) = self.close(cx.io, conn) else { return };
+        self.pacer.forget(id);
+        if cx.retry_or_fail(id, Reason::ConnectionLost, reused, sent) {
             self.connect(cx, id);
         }
     }
@@ -270,6 +331,7 @@ impl Http1Connections {
     }
 
     fn handle_actions(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
+        let mut unblocked = None;
         while let Some(local) = self.conns.get_mut(conn)
             && let Some(http) = &mut local.http
             && let Some(action) = http.poll()
@@ -304,6 +366,9 @@ impl Http1Connections {
                             None => pool.backlog.on_first_response(cx.io.now(), conn),
                         }
                     }
+                    if local.reused_at.is_none() {
+                        unblocked = unblocked.or(self.pacer.on_accepted(cx.io.now(), id));
+                    }
                     if let Some(call) = cx.calls.get_mut(id) {
                         local.on_response(cx.io, conn, call, &head);
                     }
@@ -318,19 +383,19 @@ impl Http1Connections {
                 (client::Action::Taken(count), Some(id)) => cx.return_credit(id, count),
             }
         }
+        // This comes last, so that a waiting call can reuse the connection.
+        if let Some(client) = unblocked {
+            self.start_waiting_calls(cx, client, 0);
+        }
     }
 
     /// Retries or resets the call on a connection that has failed.
     fn retry_or_fail(&mut self, cx: &mut CallContext<'_>, conn: ConnId, reason: Reason) {
-        if let Some(local) = self.conns.get_mut(conn)
-            && let Some(id) = local.call.take()
-            && cx.retry_or_fail(
-                id,
-                reason,
-                local.reused_at.is_some(),
-                local.is_established_and(client::Machine::has_sent_request_bytes),
-            )
-        {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        let Some(id) = local.call.take() else { return };
+        let sent = local.is_established_and(client::Machine::has_sent_request_bytes);
+        self.pacer.forget(id);
+        if cx.retry_or_fail(id, reason, local.reused_at.is_some(), sent) {
             self.connect(cx, id);
         }
     }

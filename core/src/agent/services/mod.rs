@@ -43,6 +43,7 @@ mod backlog;
 mod http1;
 mod http2;
 mod keep_alive_stats;
+mod pacing;
 mod pool;
 mod resumable;
 mod route;
@@ -257,6 +258,11 @@ impl Services {
         }
     }
 
+    /// Continues the calls that wait for their turn to open a connection.
+    pub(super) fn on_pacing_timer(&mut self, cx: &mut CallContext<'_>) {
+        self.http1.on_pacing_timer(cx);
+    }
+
     /// Continues a call with the result of its service's DNS lookup.
     pub(super) fn on_resolved(
         &mut self,
@@ -400,6 +406,7 @@ impl Services {
 
     /// Stops the lookup, dial or exchange of a call that the server has reset.
     fn cancel_call(&mut self, cx: &mut CallContext<'_>, id: CallId, route: Route, reason: Reason) {
+        self.http1.forget_call(id);
         match route.conn_state {
             ServiceConnState::Resolving { .. } => {
                 cx.io.dns_cache.remove_waiter(route.service, Waiter::Call(id));

@@ -28,8 +28,9 @@ pub(crate) struct Route {
 /// The state of a call's connection to its service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ServiceConnState {
-    /// The call is waiting for a DNS lookup or for an HTTP/2 connection. If the lookup was started
-    /// because all cached addresses failed, `stale` holds the last connection error.
+    /// The call is waiting for a DNS lookup, its turn to dial, or an HTTP/2 connection. If the
+    /// lookup was started because all cached addresses failed, `stale` holds the last connection
+    /// error.
     Resolving { stale: Option<Fault> },
     /// The call is connecting to the address of its service at `index`. `tried` is the number of
     /// addresses that have already failed, and `cached` is set if they came from the DNS cache.
