@@ -208,6 +208,30 @@ fn stripped_prefix_is_sent_in_a_header_and_restored_in_redirects_and_cookies() {
 }
 
 #[test]
+fn browser_that_opens_a_stripped_prefix_is_redirected_to_the_slash() {
+    let routes = [route("/app", API, true), route("/kept", OTHER, false)];
+    for (target, mode, location) in [
+        ("/app", "navigate", Some("/app/")),
+        ("/%61pp?to=//a.test/", "navigate", Some("/app/?to=//a.test/")),
+        ("http://a.test/app", "navigate", Some("/app/")),
+        ("/app", "cors", None),
+        ("/app/", "navigate", None),
+        ("/app/page", "navigate", None),
+        ("/kept", "navigate", None),
+    ] {
+        let (mut rig, mut node) = online(options(&routes));
+        let headers = [("Sec-Fetch-Mode", mode), ("X-Forwarded-Prefix", "//a.test")];
+        get(&mut rig, &mut node, target, &headers);
+        let sent = node.said.iter().find_map(|(_, event)| {
+            let StreamEvent::Response { head, .. } = event else { return None };
+            Some((head.status.as_u16(), head.fields.get("location")?))
+        });
+        assert_eq!(sent, location.map(|location| (307, location.as_bytes())), "{target}");
+        assert_eq!(rig.dials.is_empty(), location.is_some(), "{target}");
+    }
+}
+
+#[test]
 fn each_route_has_its_own_pool_and_protocols() {
     let (mut rig, mut node) = online(options(&[route("/api", API, false)]));
     let mut conns = Vec::new();

@@ -32,7 +32,7 @@ use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::{checked, colleagues};
 use crate::proxy::call::{self, Record, ResponseProgress};
 use crate::proxy::drain::CallKind;
-use crate::proxy::local_response::Reply;
+use crate::proxy::local_response::{self, Reply};
 use http::Method;
 
 impl CallContext<'_> {
@@ -157,13 +157,22 @@ impl CallContext<'_> {
         length.filter(|length| *length <= self.io.limits.replay_bytes)
     }
 
-    /// Returns a call that has passed all checks, and names its password's user in the log.
+    /// Returns a call that has passed all checks, unless the agent redirects it. Names its password's
+    /// user in the log.
     fn accept(&mut self, id: CallId) -> Option<CallId> {
         let call = self.calls.get_mut(id)?;
         if let Some(record) = &mut call.log_record
             && let Some(user) = call.admitted.as_ref().and_then(AdmittedRequest::password_user)
         {
             record.subject = Some(user);
+        }
+        if let Some(stripped) = &call.prefix_rewrite
+            && let Some(location) =
+                call.request.head().and_then(|head| stripped.page_redirect(head))
+        {
+            // Browsers would remember a permanent redirect after the route has changed.
+            self.send_local_response(id, local_response::redirect(307, &location), None);
+            return None;
         }
         Some(id)
     }

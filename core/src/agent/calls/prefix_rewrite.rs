@@ -5,6 +5,8 @@ use crate::access::endpoints::prefix::PathPrefix;
 use crate::basics::prelude::*;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::rules::is;
+use crate::proxy::error_page::is_navigation;
+use http::Method;
 
 /// The mapping between the paths that the client uses and those of the service.
 #[derive(Debug)]
@@ -42,6 +44,15 @@ impl PrefixRewrite {
         let target = [slash, rest].concat();
         head.set_target(&target);
         head.fields.set(b"X-Forwarded-Prefix", &self.forwarded_prefix);
+    }
+
+    /// Returns where to redirect a browser that opens the prefix itself, because the page's relative
+    /// links would leave the prefix. `head` is the rewritten request.
+    pub(super) fn page_redirect(&self, head: &RequestHead) -> Option<Vec<u8>> {
+        let is_page = head.method == Method::GET && is_navigation(&head.fields);
+        // The rewritten target is a slash and the query, so the client cannot choose the path.
+        (is_page && self.stripped_path.is_empty())
+            .then(|| [self.prefix.as_str().as_bytes(), head.target()].concat())
     }
 
     /// Adds the prefix to redirects and to the paths of cookies.
