@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 pico_support::once!(
     known_rejections_yield_one_hint_and_other_errors_none,
     hint_is_omitted_if_it_cannot_help,
+    failed_rename_yields_a_hint_that_advises_protecting_a_public_endpoint,
     generic_error_page_of_a_working_service_yields_no_hint,
     hint_for_a_listener_with_routes_names_the_option_of_a_route,
     tls_failures_yield_one_hint,
@@ -85,6 +86,10 @@ fn hints(agent: Process) -> Vec<String> {
 fn known_rejections_yield_one_hint_and_other_errors_none(on: &'static Runtime) {
     let styles = "p { color: red }\n".repeat(600);
     let (host, origin, tls) = ("host_rejected", "origin_rejected", "tls_expected");
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let redirect = |host: &str| {
+        response(302, "").replacen("\r\n", &format!("\r\nlocation: http://{host}/a\r\n"), 1)
+    };
     let cases = [
         ("/", response(403, VITE), host),
         ("/", chunked(403, &[&VITE[..5], &VITE[5..12], &VITE[12..]]), host),
@@ -100,6 +105,16 @@ fn known_rejections_yield_one_hint_and_other_errors_none(on: &'static Runtime) {
         ("/", "\x15\x03\x03\0\x02\x02\x32".into(), tls),
         ("/", String::new(), "closed_silently"),
         ("/", response(403, "<div>\n<h1>403 : Forbidden</h1>"), host),
+        ("/", response(403, ""), host),
+        ("/", chunked(403, &[]), host),
+        ("/", response(403, "Host check error\n"), host),
+        ("/", response(421, "Misdirected"), host),
+        ("/", response(400, "Invalid host header"), host),
+        ("/", response(400, "<h2>Bad Request - Invalid Hostname</h2>"), host),
+        ("/", redirect(&format!("localhost:{}", service.address.port())), "local_redirect"),
+        ("/", redirect("localhost:1"), ""),
+        ("/", response(403, "No ghosts on localhost <script>location.host</script>"), ""),
+        ("/", response(502, "Bad Gateway"), ""),
         ("/", response(400, "400: Bad Request"), "proxy_rejected"),
         ("/", response(400, "Error 400: Bad Request"), ""),
         ("/admin", response(403, "Unauthorized"), ""),
@@ -107,7 +122,6 @@ fn known_rejections_yield_one_hint_and_other_errors_none(on: &'static Runtime) {
         ("/", response(403, &(styles.repeat(4) + VITE)), ""),
         ("/", "SSH-2.0-OpenSSH\r\n".into(), ""),
     ];
-    let (server, service) = (Server::start(on, &[]), Scripted::start());
     let listeners = vec![format!("addr: '{}'", service.address); cases.len()];
     let agent = start(on, &server, "rejections", &listeners);
     let mut expected = Vec::new();
@@ -123,8 +137,9 @@ fn known_rejections_yield_one_hint_and_other_errors_none(on: &'static Runtime) {
 fn generic_error_page_of_a_working_service_yields_no_hint(on: &'static Runtime) {
     let (server, service) = (Server::start(on, &[]), Scripted::start());
     let agent = start(on, &server, "generic", &[format!("addr: '{}'", service.address)]);
-    for (status, body) in [(200, ""), (400, "400: Bad Request"), (403, "<h1>403 : Forbidden</h1>")]
-    {
+    let errors =
+        [(400, "400: Bad Request"), (400, "host is missing"), (403, "Forbidden"), (403, "")];
+    for (status, body) in [(200, "")].into_iter().chain(errors) {
         exchange(&server, &service, ("e0", "/"), &response(status, body));
     }
     assert_eq!(hints(agent), [""; 0]);
@@ -155,6 +170,22 @@ fn hint_is_omitted_if_it_cannot_help(on: &'static Runtime) {
     assert_eq!(hints(agent), ["e0 origin_rejected"]);
 }
 
+fn failed_rename_yields_a_hint_that_advises_protecting_a_public_endpoint(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let listeners = ["host-header: keep", "host-header: rewrite"];
+    let listeners = listeners.map(|keys| format!("addr: '{}', {keys}", service.address));
+    let mut agent = start(on, &server, "renames", &listeners);
+    for (endpoint, flag) in [("e0", "host-header rewrite"), ("e1", "forwarded-host local")] {
+        let mut client = server.client();
+        client.head("MOVE", "/a", endpoint, "");
+        let mut connection = service.accept();
+        connection.next_head();
+        connection.send(response(502, "")).unwrap();
+        let hint = agent.wait_for(flag, |line| line.contains(flag).then(|| line.to_owned()));
+        assert!(hint.contains("--private"), "{hint}");
+    }
+}
+
 fn tls_failures_yield_one_hint(on: &'static Runtime) {
     let pair = Pair::self_signed("shop.test");
     let pem = file("self-signed.pem", &(pair.cert + &pair.key));
@@ -165,19 +196,24 @@ fn tls_failures_yield_one_hint(on: &'static Runtime) {
         format!("addr: 'https://{}'", server.admin),
         format!("addr: 'https://{}', tls.root-cas: '{}'", server.admin, pem.display()),
         format!("addr: 'https://{}', tls.insecure-skip-verify: true", server.admin),
+        format!("addr: 'https://{}'", plain.address),
     ];
     let agent = start(on, &server, "tls", &listeners);
     for _ in 0..2 {
         let mut client = server.client();
-        client.head("GET", "/", "e0", "");
-        let mut connection = plain.accept();
-        connection.bytes(5);
-        connection.send(response(400, "")).unwrap();
-        assert_eq!(client.response("GET").status, 502);
+        // The second answer is the alert `internal_error`.
+        for (endpoint, answer) in [("e0", &*response(400, "")), ("e4", "\x15\x03\x03\0\x02\x02P")] {
+            client.head("GET", "/", endpoint, "");
+            let mut connection = plain.accept();
+            connection.bytes(5);
+            connection.send(answer).unwrap();
+            assert_eq!(client.response("GET").status, 502);
+        }
         let statuses = ["e1", "e2", "e3"].map(|to| client.call("GET", "/health", to, "").status);
         assert_eq!(statuses, [502, 502, 200]);
     }
-    let expected = ["e0 tls_unsupported", "e1 certificate_untrusted", "e2 certificate_name"];
+    let expected =
+        ["e0 tls_unsupported", "e4 server_name", "e1 certificate_untrusted", "e2 certificate_name"];
     assert_eq!(hints(agent), expected);
 }
 

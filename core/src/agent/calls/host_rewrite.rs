@@ -103,12 +103,9 @@ impl HostRewrite {
         own.then(|| [&self.client_scheme, &b"://"[..], &self.client_host, rest].concat())
     }
 
-    /// Returns `true` if `name` is the service's host name. All loopback names are treated as
-    /// equivalent.
+    /// Returns `true` if `name` is the service's host name.
     fn is_service_host(&self, name: &[u8]) -> bool {
-        let own = split_host_port(self.service_host.as_bytes()).0;
-        let is_loopback = |name| LOOPBACK_HOSTS.iter().any(|known| is(name, known));
-        is(name, own) || is_loopback(name) && is_loopback(own)
+        is_same_host(name, split_host_port(self.service_host.as_bytes()).0)
     }
 
     /// Rewrites a cookie's `Domain` attribute to the host that the client requested. Applies only
@@ -133,6 +130,20 @@ impl HostRewrite {
         *parts.get_mut(at)? = &rewrite;
         Some(parts.join(&b';'))
     }
+}
+
+/// Returns `true` if a URL has the host and the port of `authority`.
+pub(super) fn has_authority(url: &[u8], authority: &str) -> bool {
+    let Some((_, host, _)) = split_url(url) else { return false };
+    let (name, port) = split_host_port(strip_default_port(host));
+    let (own_name, own_port) = split_host_port(strip_default_port(authority.as_bytes()));
+    is_same_host(name, own_name) && port == own_port
+}
+
+/// Compares two host names. All loopback names are equivalent.
+fn is_same_host(name: &[u8], other: &[u8]) -> bool {
+    let is_loopback = |name| LOOPBACK_HOSTS.iter().any(|known| is(name, known));
+    is(name, other) || is_loopback(name) && is_loopback(other)
 }
 
 /// Applies `change` to each URL that follows a `<` in a header value, as in `Link` and `If`.

@@ -1,5 +1,6 @@
 //! The forwarding of a service's response to the server.
 
+use super::diagnosis::report_mismatch;
 use super::{CallContext, CallId, link};
 use crate::access::caching::disable_shared_caching;
 use crate::access::endpoints::Rule;
@@ -52,8 +53,10 @@ impl CallContext<'_> {
                 let is_upgraded = head.status == http::StatusCode::SWITCHING_PROTOCOLS;
                 call.kind = if is_upgraded { CallKind::Upgraded } else { CallKind::Stream };
             }
-            call.mismatch_detector
-                .on_response(self.listeners.backend_mut(call.route.backend), &head);
+            let backend = self.listeners.backend_mut(call.route.backend);
+            if let Some(mismatch) = call.mismatch_detector.on_response(backend, &head, end) {
+                report_mismatch(self.io, self.listeners, call.route.backend, mismatch);
+            }
         }
         if let Some(rewrite) = &call.host_rewrite {
             rewrite.rewrite_response(&mut head);
@@ -128,12 +131,8 @@ impl CallContext<'_> {
         if let (Some(tap), Some(recorder)) = (&mut call.capture, &mut self.calls.recorder) {
             recorder.record_data(tap, self.io.now(), Direction::Response, (&bytes, end));
         }
-        if !call.mismatch_detector.is_off() {
-            call.mismatch_detector.on_data(
-                self.io,
-                self.listeners.backend_mut(call.route.backend),
-                &bytes,
-            );
+        if let Some(mismatch) = call.mismatch_detector.on_data(&bytes, end) {
+            report_mismatch(self.io, self.listeners, call.route.backend, mismatch);
         }
         self.calls.busy_tunnels.extend(call.count_body_bytes(bytes.len()));
         self.send_to_server(id, StreamEvent::Data { bytes, end });
@@ -187,11 +186,10 @@ impl CallContext<'_> {
     pub(crate) fn report_invalid_response(&mut self, id: CallId, defect: Defect) {
         self.calls.with_capture(id, |_, tap| tap.failure_detail = Some(defect.to_string()));
         if let Some(call) = self.calls.get_mut(id) {
-            call.mismatch_detector.on_invalid_response(
-                self.io,
-                self.listeners.backend_mut(call.route.backend),
-                &defect,
-            );
+            let backend = self.listeners.backend_mut(call.route.backend);
+            if let Some(mismatch) = call.mismatch_detector.on_invalid_response(backend, &defect) {
+                report_mismatch(self.io, self.listeners, call.route.backend, mismatch);
+            }
             self.listeners.report_invalid_response(self.io, call.route.backend, defect);
         }
     }

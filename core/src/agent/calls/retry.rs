@@ -1,5 +1,6 @@
 //! Holding, retrying and failing calls whose connection to the service has failed.
 
+use super::diagnosis::report_mismatch;
 use super::{CallContext, CallId};
 use crate::agent::backends::BackendKey;
 use crate::agent::io::Timer;
@@ -16,7 +17,9 @@ impl CallContext<'_> {
         let Some(call) = self.calls.get_mut(id) else { return };
         let backend = call.route.backend;
         self.listeners.set_unreachable(self.io, backend, fault);
-        call.mismatch_detector.on_unreachable(self.io, self.listeners.backend_mut(backend), fault);
+        if let Some(mismatch) = call.mismatch_detector.on_unreachable(fault) {
+            report_mismatch(self.io, self.listeners, backend, mismatch);
+        }
         call.route.mark_disconnected();
         // With HTTP/2, a timeout can also concern a service that accepts connections.
         if matches!(fault, Fault::TimedOut | Fault::Unreachable)
@@ -107,9 +110,13 @@ impl CallContext<'_> {
             return true;
         }
         let started = call.request.may_have_reached_service();
-        if reason == Reason::ConnectionLost && call.response_progress == ResponseProgress::None {
-            call.mismatch_detector
-                .on_closed(self.io, self.listeners.backend_mut(call.route.backend));
+        let backend = call.route.backend;
+        if reason == Reason::ConnectionLost
+            && call.response_progress == ResponseProgress::None
+            && let Some(mismatch) =
+                call.mismatch_detector.on_closed(self.listeners.backend(backend))
+        {
+            report_mismatch(self.io, self.listeners, backend, mismatch);
         }
         if call.response_progress < ResponseProgress::HeadersSent && reason == Reason::WriteTimeout
         {

@@ -25,6 +25,8 @@ pub enum Mismatch {
     Host,
     /// The service rejects the public name, and also checks `X-Forwarded-Host`.
     Origin,
+    /// The service redirects clients to its own address.
+    LocalRedirect,
     /// The service reports that it expects TLS.
     ExpectsTls,
     /// The service has never responded, and closes connections as some TLS servers do.
@@ -35,6 +37,8 @@ pub enum Mismatch {
     UntrustedCertificate,
     /// The service's certificate is for another name.
     CertificateName,
+    /// The service ends the TLS handshake, as if it had no certificate for the requested name.
+    ServerName,
     /// The service seems to reject `X-Forwarded-For` from a proxy that it does not know.
     UntrustedProxy,
 }
@@ -57,11 +61,13 @@ impl Mismatch {
         match self {
             Self::Host => "host_rejected",
             Self::Origin => "origin_rejected",
+            Self::LocalRedirect => "local_redirect",
             Self::ExpectsTls => "tls_expected",
             Self::ClosesSilently => "closed_silently",
             Self::NoTls => "tls_unsupported",
             Self::UntrustedCertificate => "certificate_untrusted",
             Self::CertificateName => "certificate_name",
+            Self::ServerName => "server_name",
             Self::UntrustedProxy => "proxy_rejected",
         }
     }

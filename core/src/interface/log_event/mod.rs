@@ -437,6 +437,8 @@ pub enum LogEvent {
         mismatch: Mismatch,
         /// Which of the listener's services it is.
         role: ServiceRole,
+        /// Whether the listener is declared public.
+        is_public: bool,
     },
     /// An agent has stopped checking a service that would block it for further checks.
     HealthCheckStopped {

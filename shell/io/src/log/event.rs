@@ -290,10 +290,10 @@ pub fn event(event: &LogEvent) {
             // Log a recovery at the level of the failure, so that a log that has one has both.
             warn!(target: PROCESS, %endpoint, service, "service healthy again");
         }
-        LogEvent::ServiceMismatch { endpoint, service, mismatch, role } => {
+        LogEvent::ServiceMismatch { endpoint, service, mismatch, role, is_public } => {
             // The agent's status output includes this event.
             let code = mismatch.name();
-            let hint = super::mismatch::advice(*mismatch, service, *role);
+            let hint = super::mismatch::advice(*mismatch, service, *role, *is_public);
             warn!(target: SERVICE, %endpoint, service, code, hint, "service mismatch");
         }
         LogEvent::HealthCheckStopped { endpoint, service } => {

@@ -305,8 +305,9 @@ impl Screen {
         service: &str,
         mismatch: Mismatch,
         role: ServiceRole,
+        is_public: bool,
     ) {
-        let advice = log::mismatch::advice(mismatch, service, role);
+        let advice = log::mismatch::advice(mismatch, service, role, is_public);
         self.show_advice(endpoint, service, mismatch.name(), &advice);
     }
 
@@ -329,8 +330,11 @@ impl Screen {
         } else if let LogEvent::VisitorRefused { endpoint, service } = &event {
             let advice = [access::VISITOR_REFUSED_MESSAGE, access::UNDECLARED_MESSAGE].join("; ");
             return self.show_advice(endpoint.as_str(), service, "not_published", &advice);
-        } else if let LogEvent::ServiceMismatch { endpoint, service, mismatch, role } = &event {
-            return self.show_service_mismatch(endpoint.as_str(), service, *mismatch, *role);
+        } else if let LogEvent::ServiceMismatch { endpoint, service, mismatch, role, is_public } =
+            &event
+        {
+            let endpoint = endpoint.as_str();
+            return self.show_service_mismatch(endpoint, service, *mismatch, *role, *is_public);
         }
         match self {
             Self::Live(live) => live.show_event(event),
