@@ -36,6 +36,7 @@ mod routes;
 mod shortcuts;
 mod stalled_uploads;
 mod standby;
+mod strict_services;
 mod tcp;
 mod tokens;
 mod udp;

@@ -3,7 +3,8 @@
 //! A call uses the first connection that has a stream available, and enough flow-control window for
 //! the request body. If none has, the call waits for a new connection, which is dialed on behalf of
 //! one of the waiting calls. Only one connection is dialed at a time, however many calls start at
-//! once.
+//! once. A new connection carries only one call until the service's preface shows whether calls can
+//! share it.
 //!
 //! A service that stops responding may be down or just busy, and the agent cannot distinguish the
 //! two. Calls in flight therefore stay on their connection, and new calls wait until the service
@@ -49,6 +50,9 @@ struct Http2Pool {
     unused_closes: u8,
     /// Whether a dial has just failed, so that the waiting calls take any available stream.
     dial_failed: bool,
+    /// Until this time, calls do not share new connections, because the service has closed one with
+    /// `ENHANCE_YOUR_CALM`.
+    strict_until: Instant,
 }
 
 /// The client's address, if the service runs in this process and sees it as its peer.
@@ -60,6 +64,8 @@ const UNUSED_CLOSES_MAX: u8 = 2;
 /// The maximum number of retries of a request that the service refused unprocessed. Some services
 /// accept only a few requests per connection.
 const REFUSED_RETRIES_MAX: u8 = 8;
+/// How long the agent remembers an `ENHANCE_YOUR_CALM`. Another program may take the service's port.
+const STRICT_TTL: Duration = Duration::from_hours(24);
 
 /// An HTTP/2 connection to a local service.
 #[derive(Debug)]
@@ -186,8 +192,7 @@ impl Http2Connections {
         let is_new = |http: &Machine| {
             !http.is_unresponsive() && !http.has_received_preface() && !http.is_draining()
         };
-        self.needs_preface(backend, peer)
-            && self.established_conns(backend, peer).any(|(_, http)| is_new(http))
+        self.established_conns(backend, peer).any(|(_, http)| is_new(http))
     }
 
     /// Returns the first connection that can take a request, and the stream for it.
@@ -201,8 +206,8 @@ impl Http2Connections {
         let upload = upload.filter(|_| !self.pools.at(backend).dial_failed);
         self.established_conns(backend, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
-            let responds =
-                !http.is_unresponsive() && (!needs_preface || http.has_received_preface());
+            let is_first = stream == 1 && !needs_preface;
+            let responds = !http.is_unresponsive() && (is_first || http.has_received_preface());
             (responds && upload.is_none_or(|head| http.has_window_for(head)))
                 .then_some((conn, stream))
         })
@@ -338,7 +343,10 @@ impl Http2Connections {
     pub(super) fn on_connected(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(shared) = self.conns.get_mut(conn) else { return };
         let scheme = if cx.io.is_plain_tcp(conn) { "http" } else { "https" };
-        let http = Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme);
+        let mut http = Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme);
+        if cx.io.now() < self.pools.at(shared.backend).strict_until {
+            http.assume_strict_server();
+        }
         shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
         shared.deadline = None;
         let backend = shared.backend;
@@ -392,6 +400,7 @@ impl Http2Connections {
 
     fn handle_actions(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(backend) = self.conns.get(conn).map(|shared| shared.backend) else { return };
+        self.report_goaway(cx, conn);
         while let Some(shared) = self.conns.get_mut(conn)
             && let Some(http) = &mut shared.http
         {
@@ -432,12 +441,10 @@ impl Http2Connections {
                     let retried =
                         cx.calls.get_mut(id).is_some_and(|call| call.request.retries() > 0);
                     let may_retry = !retried || http.next_stream().is_none();
+                    let has_preface = http.has_received_preface();
+                    cx.listeners.backend_mut(backend).diagnostics.has_responded |= has_preface;
                     if reason == Reason::BadResponse {
-                        let cause = if http.has_received_preface() {
-                            Cause::BadHttp2
-                        } else {
-                            Cause::NoHttp2
-                        };
+                        let cause = if has_preface { Cause::BadHttp2 } else { Cause::NoHttp2 };
                         cx.report_invalid_response(id, Defect::for_response(cause));
                     }
                     if cx.retry_or_fail(id, reason, may_retry, started) {
@@ -477,6 +484,17 @@ impl Http2Connections {
             }
         }
         self.assign_waiting_calls(cx, backend);
+    }
+
+    /// Logs the error with which the service has closed a connection, if any.
+    fn report_goaway(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
+        let Some(shared) = self.conns.get_mut(conn) else { return };
+        let Some(error) = shared.http.as_mut().and_then(Machine::take_goaway_error) else { return };
+        if error.is_enhance_your_calm() {
+            self.pools.at_mut(shared.backend).strict_until = cx.io.now() + STRICT_TTL;
+        }
+        let defect = Defect { line: None, word: error.to_string(), cause: Cause::GoAway };
+        cx.listeners.report_invalid_response(cx.io, shared.backend, defect);
     }
 
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {

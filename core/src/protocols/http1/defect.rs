@@ -11,7 +11,8 @@ pub struct Defect {
     /// to one line.
     pub line: Option<usize>,
     /// The header name, or the first word of the status line: at most [`WORD_BYTES`] bytes of the
-    /// input, with non-printable bytes escaped. Empty if neither applies.
+    /// input, with non-printable bytes escaped. For [`Cause::GoAway`], the frame's code and escaped
+    /// text. Otherwise empty.
     pub word: String,
     /// The kind of error.
     pub cause: Cause,
@@ -72,6 +73,9 @@ pub enum Cause {
     /// The response violates the HTTP/2 protocol, or its headers are too large.
     #[error("the response has an invalid HTTP/2 header or frame, or its headers are too large")]
     BadHttp2,
+    /// The service closed an HTTP/2 connection with an error.
+    #[error("the service closed the HTTP/2 connection with this error (GOAWAY)")]
+    GoAway,
     /// The headers or trailers are within the agent's limits but exceed the node's.
     #[error(
         "the response headers or trailers exceed the server's proxy.limit.head or \

@@ -15,7 +15,9 @@ use super::connection::{Connection, Side};
 use super::ending::Lifecycle;
 use super::flow::IncomingBody;
 use super::frame::{ErrorCode, U31_MAX};
+use super::goaway::GoAwayError;
 use super::liveness::LivenessState;
+use super::overhead::{SHORT_DATA_BYTES, Tolerance};
 use super::receiving::Event;
 use super::section::{ParseError, SHORT_BODY_CAUSE, Section};
 use super::settings;
@@ -158,6 +160,16 @@ impl Machine {
         self
     }
 
+    /// Treats the server as [strict](super::overhead), whatever its preface announces.
+    pub(crate) fn assume_strict_server(&mut self) {
+        self.conn.tolerance = Tolerance::Strict;
+    }
+
+    /// Takes the error with which the server has closed the connection, if any.
+    pub(crate) fn take_goaway_error(&mut self) -> Option<Box<GoAwayError>> {
+        self.conn.goaway_error.take()
+    }
+
     /// Returns the data that is waiting to be written to the socket.
     pub fn outbox(&self) -> &Outbox {
         &self.conn.sender.outbox
@@ -186,6 +198,7 @@ impl Machine {
     pub fn next_stream(&self) -> Option<StreamId> {
         let streams = self.conn.streams.len() + self.conn.pending_resets.len();
         let full = streams >= usize::try_from(self.conn.peer_streams_max).ok()?
+            || streams > 0 && self.conn.tolerance == Tolerance::Strict
             || self.conn.sender.window <= 0;
         let next = if self.conn.last_stream_id == 0 { 1 } else { self.conn.last_stream_id + 2 };
         (!full && !self.is_draining()).then_some(next)
@@ -378,6 +391,9 @@ impl crate::Machine for Machine {
                 Activity::Submitted
             }
             Input::Data { stream, bytes, end } => {
+                if !end && bytes.len() < SHORT_DATA_BYTES {
+                    self.conn.on_overhead_sent();
+                }
                 self.conn.write(stream, bytes, end);
                 named = Some(stream);
                 Activity::Submitted

@@ -10,8 +10,10 @@ use super::budget::Budget;
 use super::ending::{Lifecycle, Timer};
 use super::flow::{BodyPart, IncomingBody, LengthMismatch, OutgoingBody};
 use super::frame::{self, ErrorCode, Kind};
+use super::goaway::GoAwayError;
 use super::hpack::Decoder;
 use super::liveness::{LivenessState, UNRESPONSIVE_TIMEOUT};
+use super::overhead::Tolerance;
 use super::pending_resets::PendingResets;
 use super::read_ahead::{Conditions, RoundTrip};
 use super::receiving::{PartialHeaderBlock, ReadState};
@@ -56,6 +58,10 @@ pub(super) struct Connection<A> {
     pub(super) unacked_settings: u32,
     pub(super) round_trip: RoundTrip,
     pub(super) pending_resets: PendingResets,
+    /// On a client, how the server reacts to overhead frames.
+    pub(super) tolerance: Tolerance,
+    /// The error in the server's GOAWAY, until the owner reports it.
+    pub(super) goaway_error: Option<Box<GoAwayError>>,
     /// Whether a frame or header block has arrived since the timers were last updated.
     pub(super) has_progressed: bool,
     pub(super) sender: Sender,
@@ -118,6 +124,8 @@ impl<A: CommonAction> Connection<A> {
             unacked_settings: 0,
             round_trip: RoundTrip::SentAt(now),
             pending_resets: PendingResets::new(),
+            tolerance: Tolerance::Unknown { has_sent_overhead: false },
+            goaway_error: None,
             has_progressed: false,
             sender: Sender::new(),
             streams: BTreeMap::new(),

@@ -6,9 +6,10 @@ use super::actions::CommonAction;
 use super::connection::{Connection, SMALL_WINDOW_INCREMENT, Side};
 use super::ending::{Lifecycle, SHUTDOWN_PING_PAYLOAD};
 use super::frame::{self, ACK, ErrorCode, FrameHeader, Kind, U31_MAX};
+use super::goaway::GoAwayError;
 use super::read_ahead::RoundTrip;
 use super::settings;
-use core::time::Duration;
+use crate::basics::prelude::*;
 
 impl<A: CommonAction> Connection<A> {
     /// Handles a frame that carries neither headers nor data.
@@ -28,6 +29,9 @@ impl<A: CommonAction> Connection<A> {
                 self.charge_frame_budget()?;
                 self.apply_settings(payload)?;
                 frame::put(&mut self.sender.outbox, Kind::Settings, ACK, 0, &[]);
+                if self.side == Side::Client {
+                    self.classify_server(payload);
+                }
                 Ok(())
             }
             (Kind::Ping, 8) if head.has_flag(ACK) => {
@@ -45,6 +49,9 @@ impl<A: CommonAction> Connection<A> {
             // Only a client acts on GOAWAY. A server can ignore it, because the client then sends
             // no new requests and closes the connection after the last response.
             (Kind::GoAway, 8..) if self.side == Side::Client => {
+                if let Some(error) = GoAwayError::parse(payload) {
+                    self.goaway_error = Some(Box::new(error));
+                }
                 self.on_goaway(frame::read_u31(payload));
                 Ok(())
             }

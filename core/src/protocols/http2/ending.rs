@@ -59,7 +59,11 @@ impl<A: CommonAction> Connection<A> {
         frame::put_reset(&mut self.sender.outbox, id, code);
         self.ignore_stream(id);
         self.stop_lingering(id);
-        if self.side == Side::Client && !self.pending_resets.try_acquire(self.clock.now()) {
+        if self.side == Side::Server {
+            return;
+        }
+        self.on_overhead_sent();
+        if !self.pending_resets.try_acquire(self.clock.now()) {
             // The budget for sending resets is exhausted, so stop starting requests on this
             // connection. More resets could make some servers close it and fail unrelated requests.
             self.drain();

@@ -5,14 +5,16 @@
 //! probe is an empty SETTINGS frame, which every server acknowledges as soon as it reads it. PING
 //! is unsuitable because gRPC servers close the connection after a few of them.
 //!
-//! The client also probes regularly while a gRPC stream is open. The node answers the keepalive
-//! pings of gRPC clients itself, so those clients cannot detect a frozen service.
+//! The client also probes regularly while a gRPC stream is open, unless the server is
+//! [strict](super::overhead). The node answers the keepalive pings of gRPC clients itself, so those
+//! clients cannot detect a frozen service.
 
 use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::Connection;
 use super::ending::{Lifecycle, Timer};
 use super::frame::ErrorCode;
+use super::overhead::Tolerance;
 use super::stream::Stream;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -53,8 +55,10 @@ impl<A: CommonAction> Connection<A> {
             return;
         }
         let short = self.limits.silence_timeout;
+        let is_strict = self.tolerance == Tolerance::Strict;
         match self.liveness {
-            LivenessState::Responsive if !self.streams.values().any(is_grpc_stream) => {}
+            LivenessState::Responsive
+                if is_strict || !self.streams.values().any(is_grpc_stream) => {}
             LivenessState::Responsive | LivenessState::Waiting => {
                 self.send_settings(&[]);
                 self.set_liveness(LivenessState::Probed, short.min(self.unresponsive_timeout));

@@ -66,5 +66,5 @@ impl PendingResets {
 }
 
 /// The maximum number of resets per batch. This is half of the number of pending resets that the
-/// `h2` crate tolerates, which is the strictest server limit.
+/// `h2` crate tolerates.
 const BATCH_MAX: usize = 10;
