@@ -43,8 +43,8 @@ pub(crate) fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// Sets whether a socket reports "host unreachable". By default, Linux reports only a closed port.
-/// Turning the option off also empties the socket's error queue.
+/// Sets whether a socket reports "host unreachable". By default, Linux reports only the ICMP errors
+/// that it considers permanent, such as a closed port.
 #[cfg(any(target_os = "android", target_os = "linux"))]
 pub(crate) fn report_unreachable(socket: &SockRef<'_>, is_enabled: bool) {
     use nix::sys::socket::{setsockopt, sockopt};
@@ -55,6 +55,27 @@ pub(crate) fn report_unreachable(socket: &SockRef<'_>, is_enabled: bool) {
 
 #[cfg(not(any(target_os = "android", target_os = "linux")))]
 pub(crate) const fn report_unreachable(_: &SockRef<'_>, _: bool) {}
+
+/// Discards the details of past errors on a socket that has [`report_unreachable`] enabled. While
+/// any are queued, epoll reports the socket as ready, and a level-triggered runtime spins.
+pub(crate) fn clear_error_queue(socket: &SockRef<'_>) {
+    // Turning the option off empties the queue.
+    report_unreachable(socket, false);
+    report_unreachable(socket, true);
+}
+
+/// Returns whether an error is an ICMP "destination unreachable" that `io::ErrorKind` does not
+/// classify as such. `EACCES` is a firewall's rejection over IPv6.
+#[cfg(any(target_os = "android", target_os = "linux"))]
+pub(crate) fn is_rejection(error: &io::Error) -> bool {
+    use nix::libc::{EACCES, EHOSTDOWN, ENONET, ENOPROTOOPT};
+    matches!(error.raw_os_error(), Some(EACCES | EHOSTDOWN | ENONET | ENOPROTOOPT))
+}
+
+#[cfg(not(any(target_os = "android", target_os = "linux")))]
+pub(crate) const fn is_rejection(_: &io::Error) -> bool {
+    false
+}
 
 /// Makes room for bursts. The default send buffer of macOS is smaller than the largest datagram.
 fn enlarge_buffers(socket: &UdpSocket) {

@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use pico_core::host::Fault;
 use pico_core::internal::udp::{Decoder, DropReason, Queue};
 use pico_core::{Instant, Outbox};
+use socket2::SockRef;
 use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
@@ -67,7 +68,7 @@ impl<P: Platform> ServiceSocket<P> {
                     let datagram = space.get(..length).unwrap_or_default();
                     self.queue.push(udp.now, datagram, &mut udp.drops);
                 }
-                Poll::Ready(Err(error)) => self.failure = self.failure.or(service_error(&error)),
+                Poll::Ready(Err(error)) => self.record_error(&error),
             }
         }
         waker.wake_by_ref();
@@ -93,6 +94,12 @@ impl<P: Platform> ServiceSocket<P> {
         });
     }
 
+    fn record_error(&mut self, error: &io::Error) {
+        if let Some(socket) = self.socket.socket() {
+            self.failure = self.failure.or(handle_error(&socket, self.health, error));
+        }
+    }
+
     fn set_health(&mut self, health: Health) {
         let was_in_doubt = matches!(self.health, Health::InDoubt { .. });
         let is_in_doubt = matches!(health, Health::InDoubt { .. });
@@ -108,12 +115,12 @@ impl<P: Platform> ServiceSocket<P> {
     /// reader for an error, and a client with a single query causes no further send.
     fn check_for_error(&mut self, udp: &mut Udp<P>, reader: &Waker) {
         let Health::InDoubt { last_sent_at, next_check_at } = &mut self.health else { return };
-        if let Some(Ok(Some(error))) = self.socket.socket().map(|socket| socket.take_error()) {
-            self.failure = self.failure.or(service_error(&error));
-        }
         if next_check_at.is_none() && udp.now.since(*last_sent_at) < ICMP_DELAY_MAX {
             let at = *next_check_at.insert(udp.now + ERROR_CHECK_INTERVAL);
             udp.error_checks.push_back((at, reader.clone()));
+        }
+        if let Some(Ok(Some(error))) = self.socket.socket().map(|socket| socket.take_error()) {
+            self.record_error(&error);
         }
     }
 }
@@ -131,13 +138,13 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
-        let ServiceSocket { socket, decoder, failure, .. } = self.service;
+        let ServiceSocket { socket, decoder, health, failure, .. } = self.service;
         let socket = socket.socket().ok_or(Stop::Broken(Fault::Other))?;
         for piece in outbox.pieces() {
             decoder.push(piece, |datagram| {
                 if let Err(error) = socket.send(datagram) {
                     self.udp.drops.add(DropReason::Socket, 1);
-                    *failure = failure.or(service_error(&error));
+                    *failure = failure.or(handle_error(&socket, *health, &error));
                 }
             });
         }
@@ -155,12 +162,20 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
     }
 }
 
-/// Returns the fault if an error concerns the service, and not only one datagram. Windows reports
-/// a closed port as a reset.
-fn service_error(error: &io::Error) -> Option<Fault> {
+/// Handles an error that `socket` has returned. Returns the fault if the error ends the flow.
+fn handle_error(socket: &SockRef<'_>, health: Health, error: &io::Error) -> Option<Fault> {
+    let is_in_doubt = matches!(health, Health::InDoubt { .. });
+    if is_in_doubt {
+        udp::clear_error_queue(socket);
+    }
     let fault = classify_error(error);
-    let is_closed = matches!(fault, Fault::Refused | Fault::Reset);
-    is_closed.then_some(Fault::Refused).or(Some(fault).filter(|fault| *fault == Fault::Unreachable))
+    // Windows reports a closed port as a reset.
+    if matches!(fault, Fault::Refused | Fault::Reset) {
+        return Some(Fault::Refused);
+    }
+    // Linux reports a missing route and a firewall's rejection whatever the socket's options are.
+    let is_unreachable = fault == Fault::Unreachable || udp::is_rejection(error);
+    (is_unreachable && is_in_doubt).then_some(Fault::Unreachable)
 }
 
 /// How long a service that has replied before may be silent until "host unreachable" ends its flow.
@@ -168,3 +183,41 @@ const OUTAGE_TOLERANCE: Duration = Duration::from_secs(10);
 /// How late an ICMP error can arrive. Address resolution (ARP) gives up after 3 s.
 const ICMP_DELAY_MAX: Duration = Duration::from_secs(4);
 const ERROR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use rustix::io::Errno;
+    use rustix::net::{RecvFlags, recv};
+    use std::net::UdpSocket;
+
+    const IN_DOUBT: Health = Health::InDoubt { last_sent_at: Instant::ZERO, next_check_at: None };
+
+    #[test]
+    fn unreachable_service_ends_only_a_flow_that_is_in_doubt() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let fault = |health, error: Errno| handle_error(&(&socket).into(), health, &error.into());
+        for error in [Errno::HOSTUNREACH, Errno::NETUNREACH, Errno::ACCESS, Errno::NOPROTOOPT] {
+            assert_eq!(fault(IN_DOUBT, error), Some(Fault::Unreachable), "{error}");
+            assert_eq!(fault(Health::Answered, error), None, "{error}");
+            assert_eq!(fault(Health::Waiting(Instant::ZERO), error), None, "{error}");
+        }
+        assert_eq!(fault(Health::Answered, Errno::CONNREFUSED), Some(Fault::Refused));
+        assert_eq!(fault(IN_DOUBT, Errno::MSGSIZE), None);
+    }
+
+    #[test]
+    fn handled_error_leaves_the_error_queue_empty() {
+        // A socket that is connected to itself refuses all other senders.
+        let service = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = service.local_addr().unwrap();
+        service.connect(address).unwrap();
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        socket.connect(address).unwrap();
+        udp::report_unreachable(&(&socket).into(), true);
+        socket.send(b"query").unwrap();
+        let error = socket.recv(&mut [0]).unwrap_err();
+        assert_eq!(handle_error(&(&socket).into(), IN_DOUBT, &error), Some(Fault::Refused));
+        assert_eq!(recv(&socket, &mut [0_u8; 8], RecvFlags::ERRQUEUE).err(), Some(Errno::AGAIN));
+    }
+}
