@@ -17,7 +17,7 @@ pico_support::once!(
     node_holds_requests_after_an_outage_of_the_whole_cluster,
     node_that_rejoins_a_running_cluster_holds_no_requests,
     #[cfg(target_os = "linux")]
-    server_adopts_the_ipv4_wildcard_of_a_socket_unit,
+    server_adopts_both_wildcards_of_a_socket_unit,
 );
 
 /// The addresses and the state directory of a server that restarts.
@@ -203,19 +203,39 @@ fn node_that_rejoins_a_running_cluster_holds_no_requests(on: Pair) {
 }
 
 #[cfg(target_os = "linux")]
-fn server_adopts_the_ipv4_wildcard_of_a_socket_unit(on: &'static Runtime) {
+fn server_adopts_both_wildcards_of_a_socket_unit(on: &'static Runtime) {
+    use rustix::io::fcntl_dupfd_cloexec;
+    use socket2::{Domain, SockRef, Socket, Type};
+    use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
     use std::os::fd::AsRawFd as _;
 
-    let socket = std::net::TcpListener::bind("0.0.0.0:0").expect("a free port");
-    socket2::SockRef::from(&socket).set_cloexec(false).expect("the socket is open");
-    let port = socket.local_addr().expect("the socket is bound").port();
+    if TcpListener::bind("[::1]:0").is_err() {
+        return pico_support::e2e::skip_without("IPv6");
+    }
+    let bind_pair = || {
+        let ipv4 = TcpListener::bind("0.0.0.0:0").expect("a free port");
+        let port = ipv4.local_addr().expect("the socket is bound").port();
+        let ipv6 = Socket::new(Domain::IPV6, Type::STREAM, None).expect("a socket");
+        ipv6.set_only_v6(true).expect("the socket is not bound");
+        ipv6.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into()).ok()?;
+        ipv6.listen(16).expect("the socket is bound");
+        // The sockets need consecutive descriptors, so use numbers that other tests rarely reach.
+        let pair = [fcntl_dupfd_cloexec(ipv4, 900).ok()?, fcntl_dupfd_cloexec(ipv6, 900).ok()?];
+        (pair[1].as_raw_fd() == pair[0].as_raw_fd() + 1).then_some((port, pair))
+    };
+    let (port, pair) = (0..16).find_map(|_| bind_pair()).expect("a port that is free twice");
+    for socket in &pair {
+        SockRef::from(socket).set_cloexec(false).expect("the socket is open");
+    }
     let mut command = on.command();
-    command.env("LISTEN_FDS", "1").env("LISTEN_FDNAMES", "pico.socket");
-    command.env("LISTEN_FDS_FIRST_FD", socket.as_raw_fd().to_string());
+    command.env("LISTEN_FDS", "2").env("LISTEN_FDNAMES", "pico.socket:pico.socket");
+    command.env("LISTEN_FDS_FIRST_FD", pair[0].as_raw_fd().to_string());
     command.args(["server", &format!("--proxy.bind-addr=:{port}")]);
     command.args(["upstream", "admin", "gossip"].map(|it| format!("--{it}.bind-addr=127.0.0.1:0")));
     let mut server = deploy(&mut command);
     server.wait_for("readiness", |line| line.contains(r#""ready""#).then_some(()));
-    let response = Client::connect(([127, 0, 0, 1], port).into()).call("GET", "/", "none", "");
-    assert_eq!(response.code(), "no_upstream");
+    for ip in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
+        let response = Client::connect((ip, port).into()).call("GET", "/", "none", "");
+        assert_eq!(response.code(), "no_upstream");
+    }
 }

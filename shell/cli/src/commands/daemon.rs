@@ -38,7 +38,14 @@ pub(super) fn inherit_sockets() -> std::io::Result<()> {
             Ok(listener) => listener.map(Into::into),
             Err(_) => inherited.take_udp_socket(index).ok()?.map(Into::into),
         });
-    pico_io::sys::socket_store::open(sockets.collect())
+    pico_io::sys::socket_store::open(sockets.collect(), |address| {
+        let warning = pico_io::config::Warning::Setting(format!(
+            "no port uses the socket unit's socket on {address}, so its clients get no response; \
+             give the unit one socket for each configured address"
+        ));
+        warning.log();
+        pico_io::log::flush();
+    })
 }
 
 /// The variable that `pico service` and the packaged units set.

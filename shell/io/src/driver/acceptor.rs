@@ -91,8 +91,13 @@ impl<P: Platform> Acceptor<P> {
     /// no waker is registered.
     pub(crate) fn poll_accept(&mut self) -> Poll<io::Result<(P::Stream, SocketAddr)>> {
         let (stream, peer) = ready!(self.poll_next())?;
-        if !*self.inherits_options.get_or_insert_with(|| listen::is_low_latency(&stream.socket())) {
+        if !*self
+            .inherits_options
+            .get_or_insert_with(|| listen::has_connection_options(&stream.socket()))
+        {
             listen::set_low_latency(&stream.socket());
+            // A socket that rejects the option is broken, which the first read reports.
+            _ = listen::enable_keepalive(&stream.socket());
         }
         // A dual-stack socket reports the IPv4 peer 192.0.2.7 as ::ffff:192.0.2.7.
         Poll::Ready(Ok((stream, SocketAddr::new(peer.ip().to_canonical(), peer.port()))))

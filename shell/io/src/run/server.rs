@@ -46,6 +46,8 @@ pub struct Plan {
     redirect: Option<TcpListener>,
     /// The listeners of `server.fixed_ports`, in the same order.
     fixed_listeners: Vec<TcpListener>,
+    /// The further listeners that a socket unit has for a port, such as a separate one for IPv6.
+    extra_listeners: Vec<(Port, TcpListener)>,
     udp: Vec<UdpPort>,
     passthrough: Arc<Passthrough>,
     upstream: TcpListener,
@@ -156,6 +158,7 @@ impl Plan {
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {
+            extra_listeners: adopt_extra_listeners(&server)?,
             transports: TransportFactory::of(&server.keyring, &server.cluster_name, seed.clone()),
             passthrough: Arc::new(Passthrough::new(&server.node)),
             server,
@@ -330,7 +333,7 @@ impl Plan {
         // Drop these handles so that the ports close when the workers drop their copies during a
         // drain.
         let Self { gossip, proxy, redirect, fixed_listeners, upstream, admin, .. } = self;
-        drop((proxy, redirect, fixed_listeners, upstream, admin, gossip));
+        drop((proxy, redirect, fixed_listeners, self.extra_listeners, upstream, admin, gossip));
         P::block_on(async {
             // Install the signal handlers before any worker starts, so that even an early signal
             // drains gracefully.
@@ -436,6 +439,11 @@ impl Plan {
             if worker == WorkerId(0) {
                 ports.push((Port::Admin, self.admin.try_clone()?));
             }
+            for (port, listener) in &self.extra_listeners {
+                if *port != Port::Admin || worker == WorkerId(0) {
+                    ports.push((*port, listener.try_clone()?));
+                }
+            }
         }
         let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
@@ -455,6 +463,21 @@ impl Plan {
             ..DriverConfig::plain(self.clock, mailboxes, me)
         })
     }
+}
+
+/// Adopts the listeners of a socket unit that remain after each port has taken one.
+fn adopt_extra_listeners(server: &Server) -> io::Result<Vec<(Port, TcpListener)>> {
+    let mut ports = vec![
+        (Port::Proxy, server.proxy),
+        (Port::Upstream, server.upstream),
+        (Port::Admin, server.admin),
+    ];
+    ports.extend(server.redirect.map(|address| (Port::Redirect, address)));
+    let mut all = Vec::new();
+    for (port, address) in ports {
+        all.extend(listen::adopt_remaining(address)?.into_iter().map(|listener| (port, listener)));
+    }
+    Ok(all)
 }
 
 /// Builds the node's gossip settings. The advertised address is

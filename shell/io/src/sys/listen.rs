@@ -13,6 +13,13 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     with_fallback(address, bind_one)
 }
 
+/// Adopts the inherited listeners for `address` that [`bind`] has left. A socket unit can have one
+/// for each address family.
+pub(crate) fn adopt_remaining(address: SocketAddr) -> io::Result<Vec<TcpListener>> {
+    let adopt = || socket_store::adopt(address, Type::STREAM);
+    std::iter::from_fn(adopt).map(|socket| socket.map(Into::into)).collect()
+}
+
 pub(super) fn with_fallback<T>(
     address: SocketAddr,
     bind_one: fn(SocketAddr) -> io::Result<T>,
@@ -99,13 +106,14 @@ pub(crate) fn set_low_latency(socket: &Socket) {
     notsent_lowat::set(socket, notsent_lowat::DEFAULT_LIMIT);
 }
 
-/// Returns whether the socket already has the options that [`set_low_latency`] sets.
-pub(crate) fn is_low_latency(socket: &Socket) -> bool {
+/// Returns whether the socket already has the options that [`set_low_latency`] and
+/// [`enable_keepalive`] set. The listener of a socket unit passes on none of them.
+pub(crate) fn has_connection_options(socket: &Socket) -> bool {
     #[cfg(any(target_os = "android", target_os = "linux"))]
     if socket.tcp_notsent_lowat().ok() != Some(notsent_lowat::DEFAULT_LIMIT) {
         return false;
     }
-    socket.tcp_nodelay().unwrap_or(false)
+    socket.tcp_nodelay().unwrap_or(false) && socket.keepalive().unwrap_or(false)
 }
 
 /// Enables TCP keep-alive. This is the only way to detect a dead peer on an upgraded connection,
@@ -186,16 +194,18 @@ mod tests {
     }
 
     #[test]
-    fn accepted_sockets_inherit_low_latency_options_or_have_them_set() {
+    fn accepted_sockets_inherit_their_options_or_have_them_set() {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         for (port, inherited) in [(bind(any), true), (TcpListener::bind(any), false)] {
             let port = port.unwrap();
             port.set_nonblocking(false).unwrap();
             let _client = std::net::TcpStream::connect(port.local_addr().unwrap()).unwrap();
             let accepted = Socket::from(port.accept().unwrap().0);
-            assert_eq!(is_low_latency(&accepted), inherited);
+            assert_eq!(has_connection_options(&accepted), inherited);
             set_low_latency(&accepted);
-            assert!(is_low_latency(&accepted));
+            assert_eq!(has_connection_options(&accepted), inherited);
+            enable_keepalive(&accepted).unwrap();
+            assert!(has_connection_options(&accepted));
         }
     }
 }

@@ -7,10 +7,11 @@
 
 use super::thread::{lock, spawn};
 use socket2::{SockRef, Socket, Type};
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
-use std::{io, thread};
+use std::{io, mem, thread};
 
 /// The sockets from the previous process that no port has adopted yet.
 static INHERITED: Mutex<Vec<Inherited>> = Mutex::new(Vec::new());
@@ -25,8 +26,9 @@ struct Inherited {
 }
 
 /// Offers the previous process's `sockets` to the ports of this process, and connects to the
-/// service manager, if there is one.
-pub fn open(sockets: Vec<Socket>) -> io::Result<()> {
+/// service manager, if there is one. `report_unused` receives the address of each socket of a socket
+/// unit that no port adopts. The manager keeps such a socket open, so its clients hang.
+pub fn open(sockets: Vec<Socket>, report_unused: fn(SocketAddr)) -> io::Result<()> {
     let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
     let is_activated = names.split(':').any(|name| name != "pico");
     if let Some(connection) = manager::Connection::open() {
@@ -36,13 +38,23 @@ pub fn open(sockets: Vec<Socket>) -> io::Result<()> {
     if sockets.is_empty() {
         return Ok(());
     }
-    lock(&INHERITED).extend(sockets.into_iter().filter_map(|socket| {
-        let address = socket.local_addr().ok()?.as_socket()?;
-        Some(Inherited { address, kind: socket.r#type().ok()?, socket, is_activated })
-    }));
-    let close_unused = || {
+    let mut all = Vec::new();
+    let mut seen = HashSet::new();
+    for socket in sockets {
+        let address = socket.local_addr().ok().and_then(|address| address.as_socket());
+        let (Some(address), Ok(kind)) = (address, socket.r#type()) else { continue };
+        // After a restart, the socket of a socket unit also arrives from the store.
+        if seen.insert((address, kind == Type::STREAM)) {
+            all.push(Inherited { address, kind, socket, is_activated });
+        }
+    }
+    *lock(&INHERITED) = all;
+    let close_unused = move || {
         thread::park_timeout(ADOPTION_PERIOD);
-        lock(&INHERITED).clear();
+        let unused = mem::take(&mut *lock(&INHERITED));
+        for inherited in unused.iter().filter(|inherited| inherited.is_activated) {
+            report_unused(inherited.address);
+        }
     };
     spawn("pico-sockets", close_unused).map(drop)
 }
@@ -54,12 +66,8 @@ pub(crate) fn keep(socket: &SockRef<'_>) {
     }
 }
 
-/// Returns the inherited socket with this address and type, or else the result of `bind`.
-pub(super) fn adopt_or_bind(
-    address: SocketAddr,
-    kind: Type,
-    bind: impl Fn() -> io::Result<Socket>,
-) -> io::Result<Socket> {
+/// Takes an inherited socket with this address and type, if there is one.
+pub(super) fn adopt(address: SocketAddr, kind: Type) -> Option<io::Result<Socket>> {
     // `:PORT` means all interfaces, which a socket unit can also write as `0.0.0.0:PORT`.
     let is_wildcard = |at: SocketAddr| at.ip().is_unspecified() && at.port() == address.port();
     let is_same = |inherited: &mut Inherited| {
@@ -67,10 +75,18 @@ pub(super) fn adopt_or_bind(
             inherited.is_activated && is_wildcard(address) && is_wildcard(inherited.address);
         inherited.kind == kind && (inherited.address == address || is_equivalent)
     };
-    let adopted = lock(&INHERITED).extract_if(.., is_same).next();
-    if let Some(Inherited { socket, .. }) = adopted {
-        socket.set_nonblocking(true)?;
-        return Ok(socket);
+    let Inherited { socket, .. } = lock(&INHERITED).extract_if(.., is_same).next()?;
+    Some(socket.set_nonblocking(true).map(|()| socket))
+}
+
+/// Returns the inherited socket with this address and type, or else the result of `bind`.
+pub(super) fn adopt_or_bind(
+    address: SocketAddr,
+    kind: Type,
+    bind: impl Fn() -> io::Result<Socket>,
+) -> io::Result<Socket> {
+    if let Some(adopted) = adopt(address, kind) {
+        return adopted;
     }
     let is_in_use = |result: &io::Result<Socket>| {
         result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
