@@ -22,7 +22,7 @@ use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 pub struct MemoryBudget(Arc<Shared>);
 
 struct Shared {
-    limit: usize,
+    limit: Arc<AtomicUsize>,
     total: Usage,
     accounts: Box<[Usage]>,
     /// The bytes that each endpoint has buffered, by the hash of its ID.
@@ -61,6 +61,11 @@ pub(crate) enum Pressure {
 impl MemoryBudget {
     /// Creates the budget of a process that may use `limit` bytes of memory in total.
     pub fn new(limit: usize) -> Self {
+        Self::with_changing_limit(Arc::new(AtomicUsize::new(limit)))
+    }
+
+    /// Creates a budget whose limit the caller can change while the budget is in use.
+    pub fn with_changing_limit(limit: Arc<AtomicUsize>) -> Self {
         let accounts = (0..ACCOUNTS).map(|_| Usage::default()).collect();
         let endpoints = (0..ACCOUNTS).map(|_| AtomicUsize::new(0)).collect();
         Self(Arc::new(Shared { limit, total: Usage::default(), accounts, endpoints }))
@@ -68,7 +73,7 @@ impl MemoryBudget {
 
     /// Returns the memory limit of the process, in bytes.
     pub fn limit(&self) -> usize {
-        self.0.limit
+        self.0.limit.load(Relaxed)
     }
 
     /// Returns the number of bytes that connections held when they were last measured.

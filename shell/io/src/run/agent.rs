@@ -5,7 +5,7 @@ use super::exposed_ports::ExposedPorts;
 use super::folders::Folders;
 use super::merged_sinks::merged_sinks;
 use super::watch::Watcher;
-use super::{Failure, agent_admin, dispatch, token_file, users_file};
+use super::{Failure, agent_admin, dispatch, memory_limit, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Mailboxes;
 use crate::driver::process::{self, Threads};
@@ -111,6 +111,7 @@ impl Plan {
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
         let exposed = Arc::new(ExposedPorts::new(&self.agent, self.clock));
         let _watchers = self.watch_files(mailboxes, count, signals, &exposed)?;
+        let _memory_watcher = memory_limit::watch()?;
         let serve =
             |admin: agent_admin::BoundPort| admin.run::<P>(self.clock, &self.mailboxes, count);
         let _admin = self.admin.take().map(serve).transpose()?;
@@ -152,9 +153,10 @@ impl Plan {
         let (machine, driver_config) = self.build_workers(mailboxes)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, driver_config)?;
         let exposed = ExposedPorts::new(&self.agent, self.clock);
+        let memory_watcher = memory_limit::watch()?;
         Ok(async move {
             driver.await;
-            drop((users, exposed));
+            drop((users, exposed, memory_watcher));
         })
     }
 

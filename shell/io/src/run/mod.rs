@@ -9,6 +9,7 @@ mod domain_lookup;
 pub mod exposed_ports;
 mod folders;
 mod invites;
+pub mod memory_limit;
 mod merged_sinks;
 pub mod node_config;
 mod node_files;

@@ -2,7 +2,7 @@
 
 use super::invites::Invites;
 use super::node_config::ConfigMonitor;
-use super::{Failure, acme, dispatch, node_files, prefaces};
+use super::{Failure, acme, dispatch, memory_limit, node_files, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
 use crate::config::{Acme, FixedPort, Refusal, Server, Warning};
@@ -256,6 +256,7 @@ impl Plan {
     /// process.
     pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
         self.check_udp_support::<P>()?;
+        let _memory_watcher = memory_limit::watch()?;
         self.server.node.build_info.runtime = P::NAME;
         let mut threads = Threads::default();
         let invites =

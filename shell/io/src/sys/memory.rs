@@ -1,43 +1,77 @@
 //! Detects how much memory the system allows this process to use.
 
 use pico_core::internal::memory::MemoryBudget;
-use std::sync::OnceLock;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
+use std::{fs, io};
+
+/// The limit of all default budgets, or `None` if the system reports none.
+static LIMIT: LazyLock<Option<Arc<AtomicUsize>>> = LazyLock::new(|| {
+    let bytes = system_limit(|path| fs::read_to_string(path).ok())?;
+    Some(Arc::new(AtomicUsize::new(bytes)))
+});
 
 /// Returns a new budget for the lowest of the machine's memory, the limits of the process's control
 /// groups (as in a container or with systemd's `MemoryMax`) and its data size limit (`ulimit -d`).
 pub(crate) fn default_budget() -> MemoryBudget {
-    static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
-    LIMIT.get_or_init(system_limit).map_or_else(MemoryBudget::default, |limit| {
-        MemoryBudget::new(
-            usize::try_from(limit).unwrap_or(usize::MAX).min(isize::MAX.unsigned_abs()),
-        )
-    })
+    LIMIT.clone().map_or_else(MemoryBudget::default, MemoryBudget::with_changing_limit)
+}
+
+/// Returns whether the system reports a limit, which can then change.
+pub(crate) fn has_system_limit() -> bool {
+    LIMIT.is_some()
+}
+
+/// Applies the system's current limit to all default budgets.
+pub(crate) fn refresh_limit() {
+    if let Some(limit) = &*LIMIT {
+        update(limit, |path| fs::read_to_string(path));
+    }
+}
+
+/// Keeps the previous limit if a file cannot be read now, as in a process without a free file
+/// descriptor. That file may have the lowest limit.
+fn update(limit: &AtomicUsize, read: impl Fn(&Path) -> io::Result<String>) {
+    let is_complete = std::cell::Cell::new(true);
+    let bytes = system_limit(|path| {
+        let text = read(path);
+        if let Err(error) = &text
+            && !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
+        {
+            is_complete.set(false);
+        }
+        text.ok()
+    });
+    if let Some(bytes) = bytes.filter(|_| is_complete.get()) {
+        limit.store(bytes, Relaxed);
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
-const fn system_limit() -> Option<u64> {
+fn system_limit(_read: impl Fn(&Path) -> Option<String>) -> Option<usize> {
     None
 }
 
 #[cfg(target_os = "linux")]
-fn system_limit() -> Option<u64> {
+fn system_limit(read: impl Fn(&Path) -> Option<String>) -> Option<usize> {
     use rustix::process::{Resource, getrlimit};
-    let read = |path: &std::path::Path| std::fs::read_to_string(path).ok();
     let system = rustix::system::sysinfo();
     #[allow(clippy::useless_conversion, reason = "the field has 32 bits on some platforms")]
     let machine = u64::from(system.totalram).saturating_mul(system.mem_unit.into());
     let limits = [
         Some(machine),
-        visible_memory(read),
-        cgroup_limit(read),
+        visible_memory(&read),
+        cgroup_limit(&read),
         getrlimit(Resource::Data).current,
     ];
-    limits.into_iter().flatten().filter(|limit| *limit > 0).min()
+    let lowest = limits.into_iter().flatten().filter(|limit| *limit > 0).min()?;
+    Some(usize::try_from(lowest).unwrap_or(usize::MAX).min(isize::MAX.unsigned_abs()))
 }
 
 /// Returns the memory in `/proc/meminfo`. LXC shows a container's limit only there.
 #[cfg(target_os = "linux")]
-fn visible_memory(read: impl Fn(&std::path::Path) -> Option<String>) -> Option<u64> {
+fn visible_memory(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     field(&read("/proc/meminfo".as_ref())?, "MemTotal:")?.checked_mul(1024)
 }
 
@@ -50,8 +84,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
 /// Returns the lowest memory limit of the process's control group and its ancestors, in cgroup v1
 /// or v2. A container may see only its own group, at the root of the hierarchy.
 #[cfg(target_os = "linux")]
-fn cgroup_limit(read: impl Fn(&std::path::Path) -> Option<String>) -> Option<u64> {
-    use std::path::Path;
+fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let mut limits = Vec::new();
     for line in read(Path::new("/proc/self/cgroup"))?.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
@@ -77,14 +110,29 @@ fn cgroup_limit(read: impl Fn(&std::path::Path) -> Option<String>) -> Option<u64
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use super::cgroup_limit;
-    use std::path::Path;
+    use super::*;
 
     fn limit_with(files: &[(&str, &str)]) -> Option<u64> {
         cgroup_limit(|path| {
             let file = files.iter().find(|(name, _)| Path::new(name) == path);
             file.map(|(_, text)| (*text).to_owned())
         })
+    }
+
+    #[test]
+    fn budget_follows_the_limit_unless_a_file_cannot_be_read() {
+        let limit = Arc::new(AtomicUsize::new(3000));
+        let budget = MemoryBudget::with_changing_limit(Arc::clone(&limit));
+        for (content, expected) in [(Some("1000"), 1000), (None, 1000), (Some("2000"), 2000)] {
+            update(&limit, |path| match path.to_str() {
+                Some("/proc/self/cgroup") => Ok("0::/".into()),
+                Some("/sys/fs/cgroup/memory.max") => {
+                    content.map(String::from).ok_or_else(|| rustix::io::Errno::MFILE.into())
+                }
+                _ => Err(io::ErrorKind::NotFound.into()),
+            });
+            assert_eq!(budget.limit(), expected);
+        }
     }
 
     #[test]
@@ -119,6 +167,6 @@ mod tests {
         ];
         assert_eq!(limit_with(&ecs), Some(1000));
         let lxc = |_: &Path| Some("MemTotal:  262144 kB\nMemFree: 1 kB\n".into());
-        assert_eq!(super::visible_memory(lxc), Some(256 << 20));
+        assert_eq!(visible_memory(lxc), Some(256 << 20));
     }
 }

@@ -7,7 +7,7 @@ use pico_io::driver::mail::Mailboxes;
 use pico_io::driver::process::{self, Task};
 use pico_io::embed::connection::forwarder;
 use pico_io::log;
-use pico_io::run::watch_forwarder_token;
+use pico_io::run::{memory_limit, watch_forwarder_token};
 use pico_io::sys::listen;
 use pico_io::sys::platform::Platform;
 use std::future::poll_fn;
@@ -47,6 +47,7 @@ impl BoundPorts {
     /// signal starts one, and the second exits the process.
     pub(in crate::commands) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
         let _watcher = watch_forwarder_token(&self.config, self.mailboxes.clone())?;
+        let _memory_watcher = memory_limit::watch()?;
         let drain = self.drain_trigger();
         let Self { config, sockets, mailboxes } = self;
         let server = &config.server_name();
