@@ -12,8 +12,8 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::records::{self, Kind, Push, Record};
-use crate::node::api::admin::{Caller, Request, RequestId, Response};
-use crate::node::api::management::{Error, Output};
+use crate::node::api::admin::{Caller, Operation, Request, RequestId, Response};
+use crate::node::api::management::{Error, Output, Purpose};
 use crate::node::message::EnforcedVersion;
 
 /// The changes that have been made, and whose responses wait.
@@ -45,6 +45,8 @@ pub(super) enum Confirmed {
 struct PendingChange {
     outcome: Outcome,
     caller: Caller,
+    /// False for a backup. It changes only the audit log, and is needed most when storage fails.
+    needs_storage: bool,
     /// What the workers must enforce, and the sequence number that storage must reach. Both are
     /// known once the records have reported the change.
     required_versions: Option<(EnforcedSerials, u64)>,
@@ -86,9 +88,12 @@ impl Confirmations {
 
     /// Holds the response to a request until its change is in effect and has been pushed.
     pub(super) fn defer_response(&mut self, now: Instant, request: &Request, outcome: Outcome) {
+        let is_backup = matches!(&request.operation, Operation::Manage(command)
+            if command.purpose == Purpose::Backup);
         let change = PendingChange {
             outcome,
             caller: request.caller.clone(),
+            needs_storage: !is_backup,
             required_versions: None,
             doubts: None,
             deadline: request.deadline,
@@ -196,7 +201,8 @@ impl Confirmations {
                 .get_or_insert_with(|| (latest, records.summary().sequence));
             let is_in_effect = change.doubts.is_some()
                 && self.enforced_versions.values().all(|enforced| enforced.covers(goal.0));
-            Some((*id, records.is_stored(goal.1).filter(|_| is_in_effect)?))
+            let is_stored = if change.needs_storage { records.is_stored(goal.1)? } else { true };
+            is_in_effect.then_some((*id, is_stored))
         })?;
         Some((id, self.pending.remove(&id)?.confirm(is_stored)))
     }
@@ -242,7 +248,6 @@ const NOT_STORED_MESSAGE: &str = "the change is in effect, but this node could n
 mod tests {
     use super::*;
     use crate::basics::id::{ConnIds, Side};
-    use crate::node::api::admin::Operation;
     use crate::node::control_plane::test_kit::empty_records;
 
     #[test]

@@ -4,7 +4,8 @@
 
 use crate::node::api::usage::{cluster, serve_on};
 use crate::node::kit::Rig;
-use crate::node::management_kit::{UNIX, backup, call, node, ok, restore, send};
+use crate::node::kit::admin::response;
+use crate::node::management_kit::{UNIX, backup, call, managed, node, ok, restore, send};
 use pico_core::UnixTime;
 use pico_core::host::Address;
 use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record, VALUE_MAX};
@@ -30,6 +31,26 @@ fn merge(from: &mut Rig, to: &mut Rig) -> Value {
 
 fn store(rig: &mut Rig, records: Vec<Record>) {
     rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Restore(records)));
+}
+
+#[test]
+fn backup_has_the_changes_that_a_hanging_or_full_disk_has_not_stored() {
+    let mut rig = managed(node(0).with_storage());
+    let report = |rig: &mut Rig, is_stored| {
+        rig.write_to(Address::Node, Message::ControlPlane(ToControlPlane::Stored(is_stored)));
+    };
+    while rig.batches.pop().is_some() {
+        report(&mut rig, true);
+    }
+    let change = send(&mut rig, "PUT /rules/a", "", r#"{"methods": "GET"}"#);
+    let while_hanging = backup(&mut rig);
+    report(&mut rig, false);
+    assert_eq!(response(&mut rig, change).0, 500);
+    for pages in [while_hanging, backup(&mut rig)] {
+        let new = &mut node(1);
+        restore(new, &pages);
+        assert_eq!(ok(new, "GET /rules/a", "")["methods"], json!(["GET"]));
+    }
 }
 
 #[test]

@@ -179,9 +179,10 @@ impl Management {
                 let is_about_nodes = command.purpose == Purpose::StopWaiting
                     || required_records.iter().any(|record| record.kind == Kind::DEPARTURE);
                 self.has_complete_copy |= !written.is_empty();
-                written.extend(
-                    audit_entry.and_then(|entry| self.audit(request, node.config, entry, records)),
-                );
+                let audited =
+                    audit_entry.and_then(|entry| self.audit(request, node.config, entry, records));
+                // A node that cannot store the entry of a backup would count as unreachable.
+                written.extend(audited.filter(|_| command.purpose != Purpose::Backup));
                 written.extend(required_records);
                 if request.caller.tenant().is_none()
                     && !is_about_nodes
