@@ -86,6 +86,17 @@ causes! {
 }
 
 impl Cause {
+    /// Returns whether somebody has withdrawn the agent's access on purpose.
+    pub(crate) const fn is_deliberate(self) -> bool {
+        matches!(
+            self,
+            Self::TokenRevoked
+                | Self::CredentialDeleted
+                | Self::TenantSuspended
+                | Self::TenantDeleted
+        )
+    }
+
     /// Returns the cause with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|cause| cause.name() == name)

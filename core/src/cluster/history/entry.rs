@@ -21,6 +21,8 @@ pub struct Agent {
 impl Agent {
     /// The prefix of the software name with which `pico doctor` registers its test endpoint.
     pub const DOCTOR_PREFIX: &str = "pico-doctor ";
+    /// A part of that endpoint's name. A refused agent has not sent its software name yet.
+    pub const DOCTOR_ENDPOINT_MARK: &str = "doctor-test-";
 
     /// Describes an agent. Long texts are truncated.
     pub fn new(instance: Option<u64>, address: IpAddr, identity: &Identity, subject: &str) -> Self {

@@ -4,6 +4,7 @@ use super::daemon;
 use aws_lc_rs::digest::{SHA256, digest};
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::agent::{AgentRun, credentials_digest, unix_socket_path};
+use pico_core::internal::history;
 use pico_core::routing::EndpointId;
 use pico_io::auth::token;
 use pico_io::config::{Agent, Folder};
@@ -18,15 +19,15 @@ use std::{env, fs, io};
 /// Generates an unguessable endpoint name. If the agent's token lists endpoints, returns the first
 /// one, with any `*` replaced by a random name.
 pub(super) fn random(token: Option<&str>) -> io::Result<String> {
-    let words = random_words()?;
+    let words = random_words(3)?;
     let pattern = allowed_patterns(token).into_iter().next();
     Ok(pattern.map_or_else(|| words.clone(), |pattern| pattern.as_str().replace('*', &words)))
 }
 
-/// Generates a random name that no service uses. Returns `None` if the token allows only fixed
-/// names.
+/// Generates a random name for the test of `pico doctor`, whose failure nodes do not report as a
+/// problem. Returns `None` if the token allows only fixed names.
 pub(super) fn temporary(token: Option<&str>) -> io::Result<Option<String>> {
-    let words = random_words()?;
+    let words = format!("{}{}", history::Agent::DOCTOR_ENDPOINT_MARK, random_words(2)?);
     let patterns = allowed_patterns(token);
     let pattern = patterns.iter().find(|pattern| !pattern.is_single());
     let name = pattern.map(|pattern| pattern.as_str().replace('*', &words));
@@ -161,12 +162,12 @@ pub(super) fn allowed_patterns(token: Option<&str>) -> Vec<EndpointPattern> {
     listed.filter_map(|text| EndpointPattern::parse(text.as_str()?).ok()).collect()
 }
 
-/// Returns three pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A
+/// Returns `count` pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A
 /// Proposal for Proquints".
-fn random_words() -> io::Result<String> {
+fn random_words(count: usize) -> io::Result<String> {
     let random = process::random_bytes()?;
     let (pairs, _) = random.as_chunks();
-    let words = pairs.iter().take(3).map(|bits| encode_proquint(u16::from_be_bytes(*bits)));
+    let words = pairs.iter().take(count).map(|bits| encode_proquint(u16::from_be_bytes(*bits)));
     Ok(words.collect::<Vec<_>>().join("-"))
 }
 

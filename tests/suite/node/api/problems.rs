@@ -10,7 +10,7 @@ use crate::node::management_kit::{self, call, managed, node};
 use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
-use pico_core::internal::history::{Cause, Input, Observation, TunnelChange};
+use pico_core::internal::history::{self, Cause, Input, Observation, TunnelChange};
 use pico_core::internal::server::ToControlPlane;
 use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
@@ -54,6 +54,12 @@ fn record(rig: &mut Rig, endpoint: &str, subject: &str, cause: Cause) {
     {
         observe(rig, Observation::Tunnel(id(endpoint), target, change));
     }
+}
+
+/// Records a refused registration with a token that does not name the endpoint.
+fn refuse(rig: &mut Rig, endpoint: &str, cause: Cause) {
+    let endpoint = id(endpoint);
+    observe(rig, Observation::Refused { endpoint, agent: agent("ann", 1), cause, is_named: false });
 }
 
 fn request(rig: &mut Rig, endpoint: &str) {
@@ -103,18 +109,54 @@ fn without_a_history_the_traffic_shows_lost_endpoints() {
 }
 
 #[test]
-fn outage_that_the_operator_has_intended_is_only_a_warning() {
-    for (cause, severity) in [
-        (Cause::TokenRevoked, "warning"),
-        (Cause::CredentialDeleted, "warning"),
-        (Cause::TenantSuspended, "warning"),
-        (Cause::AgentKilled, "error"),
-    ] {
+fn withdrawn_access_is_a_warning_only_while_clients_send_requests() {
+    for cause in [Cause::TokenRevoked, Cause::CredentialDeleted, Cause::TenantSuspended] {
         let mut rig = rig();
         record(&mut rig, "shop", "ann", cause);
+        refuse(&mut rig, "shop", cause);
+        refuse(&mut rig, "new-name", cause);
         rig.pass(SECOND);
-        assert_eq!(get(&mut rig, PATH).1["problems"][0]["severity"], severity, "{cause:?}");
+        assert_eq!(problems(&mut rig), [""; 0], "{cause:?}");
+        request(&mut rig, "shop");
+        rig.pass(SECOND * 20);
+        let (_, body) = get(&mut rig, PATH);
+        assert_eq!(lines(&body), [format!("offline {} shop", cause.name())]);
+        assert_eq!(body["problems"][0]["severity"], "warning");
     }
+}
+
+#[test]
+fn refusal_of_the_test_of_pico_doctor_is_no_problem() {
+    let mut rig = rig();
+    refuse(&mut rig, "ann-doctor-test-babab-dadad", Cause::TokenRejected);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    refuse(&mut rig, "ann-doctor", Cause::TokenRejected);
+    assert_eq!(problems(&mut rig), ["refused token_rejected 192.0.2.1"]);
+}
+
+#[test]
+fn login_rule_without_a_provider_is_listed() {
+    let mut rig = node(0);
+    management_kit::ok(&mut rig, "PUT /rules/pay", r#"{"allow": ["*@example.com"]}"#);
+    let (_, body) = call(&mut rig, "GET /status/problems", "");
+    assert_eq!(lines(&body), ["blocked no_login_provider pay"]);
+}
+
+#[test]
+fn endpoint_with_several_outdated_agents_is_named_once() {
+    let mut rig = rig();
+    let _online = Agent::online(&mut rig, 0, "shop");
+    let mut conns = ConnIds::new(Side::Accepted);
+    let identity = rpc::Identity { id: "old".into(), agent: "pico/0.0.1".into() };
+    for instance in [2, 4] {
+        let old = history::Agent::new(Some(instance), [192, 0, 2, 1].into(), &identity, "ann");
+        let target = Target::Tunnel { worker: WorkerId(1), conn: conns.issue() };
+        let opened = TunnelChange::Opened(old, None, None);
+        observe(&mut rig, Observation::Tunnel(id("shop"), target, opened));
+    }
+    let (_, body) = get(&mut rig, PATH);
+    assert_eq!(lines(&body), ["outdated shop"]);
+    assert_eq!(body["problems"][0]["total"], 1);
 }
 
 #[test]

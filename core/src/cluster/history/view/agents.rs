@@ -161,6 +161,24 @@ impl View<'_> {
         }
     }
 
+    /// Returns the endpoints of the agents that match `filter`, and when the first of their tokens
+    /// expires.
+    pub(crate) fn endpoints_of_agents(
+        &self,
+        now: Instant,
+        filter: &AgentFilter,
+    ) -> (BTreeSet<&str>, Option<Millis>) {
+        let now_ms = self.to_unix_millis(now).unix;
+        let entries = self.agent_entries(filter.endpoint.as_ref());
+        let mut found = AgentProcess::group_entries(&entries);
+        found.retain(|process| filter.matches(process, now_ms));
+        let first_expiry = found.iter().filter_map(|process| Some(process.token?.expires)).min();
+        let matching: BTreeSet<_> =
+            found.iter().filter_map(|process| Some(process.agent_entries.first()?.0)).collect();
+        let endpoints = entries.iter().filter(|(agent, ..)| matching.contains(agent));
+        (endpoints.map(|&(_, id, _)| id.as_str()).collect(), first_expiry)
+    }
+
     /// Returns the name of the agent behind an upstream of `endpoint`, or its address if it has no
     /// name. Returns `None` for a node with several agents.
     pub(crate) fn agent_name(&self, endpoint: &EndpointId, target: Target) -> Option<String> {

@@ -165,6 +165,9 @@ impl View<'_> {
         let mut seen: BTreeMap<_, _> = addresses.map(|at| (at, Vec::new())).collect();
         let count = if seen.is_empty() { 0 } else { usize::MAX };
         for (id, summary, is_online) in self.summaries().take(count) {
+            if id.as_str().contains(crate::cluster::history::Agent::DOCTOR_ENDPOINT_MARK) {
+                continue;
+            }
             for address in &summary.addresses {
                 if let Some(endpoints) = seen.get_mut(address) {
                     endpoints.push((is_online, id));

@@ -25,7 +25,7 @@ pub(in crate::node) trait AgentProtection {
     /// Iterates over the endpoints for which this node advertises credentials or a standby.
     fn advertised_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
-    /// Iterates over the endpoints that have a target on standby because it is less protected.
+    /// Iterates over the endpoints that have a local tunnel on standby because it is less protected.
     fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
     /// Iterates over the endpoints that have an undeclared tunnel on standby beside a declared one.

@@ -1,8 +1,8 @@
 //! The problems of access settings that contradict each other.
 
 use super::list::List;
-use crate::access::endpoints::Rule;
 use crate::access::endpoints::audience::{Condition, Requirement, Source};
+use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
 use crate::cluster::management::owning_tenant;
@@ -172,6 +172,22 @@ pub(super) fn check_rule_names(list: &mut List, node: &NodeView<'_>, cx: &Contex
             let affected = AffectedResource::new("rule", name);
             let affected = AffectedResource { possible_endpoint: Some(endpoint), ..affected };
             list.add(problem.with_hint(RULE_NAME_HINT), affected);
+        }
+    }
+}
+
+/// Adds the rules that require a login, if the server has no provider.
+pub(super) fn check_login_provider(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>) {
+    if node.snapshot.login.is_some() {
+        return;
+    }
+    for rule in visible_rules(node, cx) {
+        if matches!(rule.authentication, Authentication::Login(_)) {
+            let message = "nobody can log in, because the server has no login provider";
+            let problem = Problem::new(Kind::Blocked, message)
+                .with_reason("no_login_provider")
+                .with_hint("set login.issuer on the server, or give the rule another protection");
+            list.add(problem, AffectedResource::new("rule", rule.endpoint.as_str()));
         }
     }
 }

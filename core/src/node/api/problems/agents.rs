@@ -3,8 +3,9 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::cluster::api::history::{Agent, Page, UnattributedEvent};
+use crate::cluster::api::history::UnattributedEvent;
 use crate::cluster::api::problems::{AffectedResource, Kind, Problem};
+use crate::cluster::history::Agent;
 use crate::cluster::history::view::{AgentFilter, View, Window};
 use crate::node::api::query::Context;
 
@@ -17,7 +18,10 @@ pub(super) fn check_refused_connections(list: &mut List, history: &View<'_>, cx:
     for UnattributedEvent { item, mut endpoints, endpoints_total, .. } in
         history.unattributed(cx.now, window).items
     {
+        let is_test = endpoints.iter().any(|name| name.contains(Agent::DOCTOR_ENDPOINT_MARK));
         if let (Some(cause), Some(address)) = (item.reason, item.who.address)
+            && !is_test
+            && !cause.is_deliberate()
             && item.last_ms <= latest_ms
             && seen.insert((cause, address))
         {
@@ -29,32 +33,20 @@ pub(super) fn check_refused_connections(list: &mut List, history: &View<'_>, cx:
     }
 }
 
-/// Adds the agents whose token is expiring, and those that are outdated.
-pub(super) fn check_connected_agents(
-    list: &mut List,
-    history: &View<'_>,
-    now: Instant,
-    limit: usize,
-) {
-    let mut add = |problem, page: &Page<Agent>| {
-        let names = page.items.iter().filter_map(|agent| agent.endpoints.first());
-        list.add_all(
-            problem,
-            page.total,
-            names.map(|name| AffectedResource::new("endpoint", name)),
-        );
+/// Adds the endpoints with an agent whose token is expiring, or that is outdated.
+pub(super) fn check_connected_agents(list: &mut List, history: &View<'_>, now: Instant) {
+    let mut add = |problem, endpoints: BTreeSet<&str>| {
+        let affected = endpoints.iter().map(|name| AffectedResource::new("endpoint", name));
+        list.add_all(problem, endpoints.len(), affected);
     };
     let filter = AgentFilter { expiring: Some(true), ..AgentFilter::default() };
-    let found = history.agents(now, &filter, limit);
-    let problem = Problem::new(Kind::TokenExpiring, "the agent's token expires soon")
-        .with_hint("give the agent a new token")
-        .with_time(found.page.items.iter().filter_map(|agent| agent.token_expires_ms).min());
-    add(problem, &found.page);
-    if found.outdated > 0 {
-        let filter = AgentFilter { outdated: Some(true), ..AgentFilter::default() };
-        let problem = Problem::new(Kind::Outdated, "the agent is older than this node");
-        add(problem.with_hint("upgrade the agent"), &history.agents(now, &filter, limit).page);
-    }
+    let (endpoints, first_expiry) = history.endpoints_of_agents(now, &filter);
+    let problem = Problem::new(Kind::TokenExpiring, "the agent's token expires soon");
+    add(problem.with_hint("give the agent a new token").with_time(first_expiry), endpoints);
+
+    let filter = AgentFilter { outdated: Some(true), ..AgentFilter::default() };
+    let problem = Problem::new(Kind::Outdated, "the agent is older than this node");
+    add(problem.with_hint("upgrade the agent"), history.endpoints_of_agents(now, &filter).0);
 }
 
 /// How long a refused connection is listed.

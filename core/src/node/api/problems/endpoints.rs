@@ -35,10 +35,14 @@ pub(super) fn check_endpoints(
         losses.iter().map(|loss| (loss.endpoint.as_str(), 0)).collect();
     let mut count = lost.len();
     let mut groups: BTreeMap<_, Group> = BTreeMap::new();
+    let mut still_requested = BTreeSet::new();
     traffic.diagnose(node, cx, |key, state, activity, diagnosis| {
         let failed_requests = activity.failed_requests();
         if let Some(sum) = lost.get_mut(key.id.as_str()).filter(|_| state.is_offline()) {
             *sum = sum.saturating_add(failed_requests);
+            if activity.lacks_upstream() {
+                still_requested.insert(key.id.clone());
+            }
             return;
         }
         if state == State::Stopped && !activity.lacks_upstream() {
@@ -60,6 +64,8 @@ pub(super) fn check_endpoints(
         group.keys.push(key.clone());
         group.failed_requests = group.failed_requests.saturating_add(failed_requests);
     });
+    // Like a clean shutdown, withdrawn access needs attention only while clients depend on it.
+    losses.retain(|loss| !is_deliberate(loss) || still_requested.contains(loss.endpoint));
     add_lost_endpoints(list, &mut losses, &lost);
     for ((state, _), Group { diagnosis, keys, failed_requests }) in groups.into_iter().rev() {
         let Diagnosis { cause, text, remedy } = diagnosis;
@@ -118,18 +124,18 @@ fn add_lost_endpoints(
         )
     });
     for group in losses.chunk_by(|a, b| (a.cause, a.refusal) == (b.cause, b.refusal)) {
-        let Some(&LostEndpoint { cause, refusal, .. }) = group.first() else { continue };
+        let Some(first) = group.first() else { continue };
+        let LostEndpoint { cause, refusal, .. } = *first;
         let mut message = String::from(cause.message());
         if let Some(refusal) = refusal {
             message.extend(["; reconnecting failed: ", refusal.message()]);
         }
         let latest = refusal.unwrap_or(cause);
-        // The operator has intended these outages.
-        let is_intended = |cause| {
-            matches!(cause, Cause::TokenRevoked | Cause::CredentialDeleted | Cause::TenantSuspended)
-        };
+        if is_deliberate(first) {
+            message.push_str(", but clients still send requests");
+        }
         let problem = Problem::new(Kind::Offline, message)
-            .error_if(!is_intended(cause))
+            .error_if(!is_deliberate(first))
             .with_reason(latest.name())
             .with_hint(latest.hint().or(cause.hint()))
             .with_time(group.iter().map(|loss| loss.offline_since).max());
@@ -140,6 +146,10 @@ fn add_lost_endpoints(
             group.iter().map(|loss| AffectedResource::new("endpoint", loss.endpoint.as_str()));
         list.add_all(problem, group.len(), affected);
     }
+}
+
+fn is_deliberate(loss: &LostEndpoint<'_>) -> bool {
+    loss.cause.is_deliberate() || loss.refusal.is_some_and(Cause::is_deliberate)
 }
 
 /// How long an endpoint is listed after its loss or its latest refusal.

@@ -161,7 +161,7 @@ impl Problems {
         let mut list = List::new(self.limit);
         let unix = cx.request.received_at;
         if !cx.tenant_filter().is_all() {
-            return self.add_endpoint_and_agent_problems(list, node, cx, part);
+            return Self::add_endpoint_and_agent_problems(list, node, cx, part);
         }
         nodes::check_membership(&mut list, node, cx);
         crashes::check_crashes(&mut list, node, cx);
@@ -180,12 +180,11 @@ impl Problems {
         tenants::check_plain_names(&mut list, node, unix);
         drift::check_versions(&mut list, node);
         ports::check_ports(&mut list, node, unix);
-        self.add_endpoint_and_agent_problems(list, node, cx, part)
+        Self::add_endpoint_and_agent_problems(list, node, cx, part)
     }
 
     /// Adds the problems of endpoints and agents, which are the only ones that a tenant sees.
     fn add_endpoint_and_agent_problems(
-        &self,
         mut list: List,
         node: &NodeView<'_>,
         cx: &Context<'_>,
@@ -197,12 +196,13 @@ impl Problems {
         access::check_replicas(&mut list, node, &part.replicas);
         access::check_audiences(&mut list, node, cx);
         access::check_rules(&mut list, node, cx);
+        access::check_login_provider(&mut list, node, cx);
         access::check_rule_names(&mut list, node, cx);
         part.proxies.check(&mut list);
         part.rejected_configs.check(&mut list);
         if let Some(history) = &node.history.map(|history| history.view(cx.tenant_filter())) {
             agents::check_refused_connections(&mut list, history, cx);
-            agents::check_connected_agents(&mut list, history, cx.now, self.limit);
+            agents::check_connected_agents(&mut list, history, cx.now);
         }
         api::Problems { lost_endpoints, problems: list.finish() }
     }

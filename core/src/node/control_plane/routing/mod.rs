@@ -651,6 +651,18 @@ mod tests {
         assert_eq!(node.upstreams(), [open]);
     }
 
+    #[test]
+    fn node_whose_protection_has_not_arrived_is_not_reported_as_an_open_agent() {
+        use crate::node::api::node_view::AgentProtection as _;
+        let mut node = Node::new();
+        let protected = node.connect(Protection::Password);
+        node.receive(&[("shop", 1)]);
+        assert_eq!(node.upstreams(), [protected]);
+        assert_eq!(node.routing.standby_keys().count(), 0);
+        node.connect(Protection::Yield);
+        assert_eq!(node.routing.standby_keys().count(), 1);
+    }
+
     fn all_orders<T: Copy>([a, b, c]: [T; 3]) -> [[T; 3]; 6] {
         [[a, b, c], [a, c, b], [b, a, c], [b, c, a], [c, a, b], [c, b, a]]
     }

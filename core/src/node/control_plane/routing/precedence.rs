@@ -248,10 +248,12 @@ impl Precedence {
         self.standby.get(key)?.get(&target).map(|(_, cause)| *cause)
     }
 
+    /// Iterates over the endpoints with a local tunnel that is on standby for this cause. Another
+    /// node does not count, because its route can arrive before its protection.
     fn keys_on_standby(&self, wanted: StandbyCause) -> impl Iterator<Item = &RouteKey> {
-        let entries = self.standby.iter();
-        let entries =
-            entries.filter(move |(_, targets)| targets.values().any(|(_, cause)| *cause == wanted));
+        let entries = self.standby.iter().filter(move |(_, targets)| {
+            targets.iter().any(|(target, (_, cause))| !target.is_remote() && *cause == wanted)
+        });
         entries.map(|(key, _)| key)
     }
 

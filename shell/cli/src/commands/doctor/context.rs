@@ -9,6 +9,7 @@ use super::requests::Requester;
 use super::target::TargetServer;
 use super::tunnel::{OpenTunnelFn, TestTunnel};
 use crate::commands::admin::Session;
+use crate::commands::admin_target::AdminTarget;
 use crate::commands::endpoint_name;
 use pico_io::config::Acme;
 use pico_io::http_client::Client;
@@ -59,12 +60,17 @@ impl Context {
                 wildcard.host.replace('*', endpoint.as_deref().unwrap_or("pico-doctor"));
             origins.push(wildcard);
         }
-        let admin = target.admin_target()?.map(Session::connect::<P>).transpose()?;
-        let tenant_api = target.tenant_target().map(Session::connect::<P>).transpose()?;
+        let connect = |mut api: AdminTarget| {
+            api.tls.omits_alerts = true;
+            Session::connect::<P>(api)
+        };
+        let admin = target.admin_target()?.map(connect).transpose()?;
+        let tenant_api = target.tenant_target().map(connect).transpose()?;
         let mut client = Client::new::<P>();
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
         client.tls.clone_from(&target.tls);
+        client.tls.omits_alerts = true;
         Ok(Self {
             target,
             resolver,

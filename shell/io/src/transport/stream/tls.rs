@@ -23,12 +23,15 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The client or server side of a TLS session.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub struct Tls {
     side: Side,
     stage: Stage,
     /// Whether to encrypt one record at a time, because the records wait in memory if the socket
     /// blocks.
     pub(super) saves_memory: bool,
+    /// Whether to fail without telling the peer why.
+    pub(crate) omits_alerts: bool,
     /// Whether the peer has sent `close_notify`.
     has_received_close_notify: bool,
     /// Whether we have queued `close_notify`.
@@ -115,6 +118,7 @@ impl Tls {
             has_received_close_notify: false,
             has_sent_close_notify: false,
             saves_memory: false,
+            omits_alerts: false,
             records_left: u64::MAX,
             input: InputBuffer::default(),
             outbox: Outbox::new(),
@@ -239,8 +243,9 @@ impl Tls {
                     // processing more input would fail on the same bytes again. Send nothing if the
                     // keys have reached their record limit: rustls would send `close_notify` and
                     // make the truncated stream look complete.
-                    let mut send_alert =
-                        !self.has_sent_close_notify && error != Error::EncryptError;
+                    let mut send_alert = !self.omits_alerts
+                        && !self.has_sent_close_notify
+                        && error != Error::EncryptError;
                     while send_alert && self.common_state().wants_write() {
                         send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();
                     }

@@ -35,6 +35,9 @@ pub struct ClientTls {
     pub insecure: bool,
     /// Whether to offer HTTP/2 instead of HTTP/1.1 in ALPN.
     pub http2: bool,
+    /// Whether to close a failed connection without a TLS alert. A node lists a client that rejects
+    /// its certificate as a problem, which a test must not cause.
+    pub omits_alerts: bool,
 }
 
 /// The TLS configuration and server name for connections to one host.
@@ -79,7 +82,9 @@ impl Profile {
     /// Creates the client side of a new TLS connection.
     pub(crate) fn dial(&self) -> Tls {
         let tls = Tls::dial(self.config.now(), self.name.clone());
-        tls.expect("the TLS configuration was validated when it was loaded")
+        let mut tls = tls.expect("the TLS configuration was validated when it was loaded");
+        tls.omits_alerts = self.config.tls.omits_alerts;
+        tls
     }
 }
 
