@@ -25,6 +25,7 @@ pico_support::once!(
     whitespace_and_bom_around_values_are_trimmed,
     invalid_yaml_is_reported_in_one_line_with_its_location,
     misspelled_access_key_is_one_error,
+    check_names_each_path_that_depends_on_the_working_directory,
     cluster_name_is_limited_to_64_characters,
     errors_never_print_the_password_of_a_url,
     errors_in_all_rules_files_are_reported_together,
@@ -63,6 +64,25 @@ fn misspelled_access_key_is_one_error(on: &'static Runtime) {
     let output = pico(on, &["config", "check", &file(on, "typo.yaml", text)]);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.contains("access.public?") && errors.lines().count() == 1, "{errors}");
+}
+
+fn check_names_each_path_that_depends_on_the_working_directory(on: &'static Runtime) {
+    let agent = "access-log.file: requests.log\nlisteners:\n\
+        - {endpoint: a, addr: ./site, routes: ['/docs=./docs', '/api=8000']}\n\
+        - {endpoint: b, addr: 'unix:./app.sock', routes: [{path: /c, addr: ../c}]}\n\
+        - {endpoint: c, addr: /srv/site}\n";
+    let server = "state-dir: state\ncluster.revocations-file: /tmp/revoked\n";
+    for (text, expected) in [
+        (agent, &["requests.log", "./site", "./docs", "./app.sock", "../c"][..]),
+        (server, &["state"]),
+    ] {
+        let output = pico(on, &["config", "check", &file(on, "relative.yaml", text)]);
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        let named = warnings.lines().filter_map(|line| line.split_once(" is relative to "));
+        let named: Vec<_> = named.filter_map(|(start, _)| start.rsplit(' ').next()).collect();
+        assert_eq!(named, expected, "{warnings}");
+        assert_eq!(output.status.code(), Some(0));
+    }
 }
 
 fn check_detects_whether_a_file_is_for_a_server_or_an_agent(on: &'static Runtime) {

@@ -10,6 +10,7 @@
 //!   a word, everything from the first digit on is ignored.
 //! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
 //!   config check`. If its name ends with `.case.yaml`, it must be a valid case of `pico-sim`.
+//!   The section's directory stands in for `/etc/pico`.
 //! - `rust`: a program, which `cargo test` runs as a doctest of `pico-tests`.
 //! - `toml`, `json`, `python`, `promql`: fragments, which are not checked.
 //! - `console`: a transcript that takes too long to reproduce, which is not checked.
@@ -243,7 +244,8 @@ impl Shell {
     fn write(&mut self, text: &str) {
         let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
         let name = name.unwrap_or("unnamed.yaml");
-        fs::write(self.folder.join(name), text).expect("the file is writable");
+        fs::write(self.folder.join(name), text.replace("/etc/pico/", ""))
+            .expect("the file is writable");
         if name.ends_with(".case.yaml") {
             self.start_or_finish(&format!("pico-sim run {name} --deployment --show"));
         } else if !text.lines().any(|line| line.starts_with("- ")) {

@@ -82,8 +82,24 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
     let file = file.map(String::as_str).unwrap_or_default();
     let named = matches.get_one::<String>(FOR_ARG).and_then(|name| parse_kind(name));
     let kind = named.unwrap_or_else(|| Kind::detect(file));
-    kind.load_settings(&matches_for_file(kind, file)?, true)?;
+    let settings = kind.load_settings(&matches_for_file(kind, file)?, true)?;
+    settings.iter().for_each(warn_about_relative_paths);
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))
+}
+
+/// Names each path that another working directory would break. The paths in an endpoints file or a
+/// rules file start at that file's directory, so they need no warning of their own.
+fn warn_about_relative_paths(setting: &Setting) {
+    let Setting { key, from, paths, .. } = setting;
+    for path in paths.iter().filter(|path| path.is_relative()) {
+        let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        log::write_stderr(&log::escape(&format!(
+            "warning: {from}: {key}: {} is relative to the working directory; write {} to start \
+             from any directory",
+            path.display(),
+            absolute.display()
+        )));
+    }
 }
 
 /// Returns the command line of `kind` that names only the configuration file.
@@ -105,13 +121,13 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
         return Err(Refusal(format!("expected {names}; see pico config show --help")));
     };
     if matches.get_flag(JSON_ARG) {
-        let all = settings
-            .iter()
-            .map(|Setting { key, value, from }| json!({ "key": key, "value":value, "from": from }));
+        let all = settings.iter().map(
+            |Setting { key, value, from, .. }| json!({ "key": key, "value":value, "from": from }),
+        );
         return Ok(serde_json::Value::Array(all.collect()).to_string());
     }
     let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
-    for Setting { key, value, from } in settings {
+    for Setting { key, value, from, .. } in settings {
         table.add_row([key, value, from]);
     }
     Ok(table.render(None))

@@ -115,7 +115,7 @@ fn effective_settings(mut server: Server, mut settings: Vec<Setting>) -> Vec<Set
         server.fit_to_descriptor_limit(descriptors);
     }
     let limit = server.node.limits.connections;
-    for Setting { key, value, from } in &mut settings {
+    for Setting { key, value, from, .. } in &mut settings {
         if key == "workers" {
             *value = server.node.workers.to_string();
         } else if key == "memory-limit" && value.starts_with('(') {

@@ -14,7 +14,7 @@ use crate::parse::yaml;
 use crate::transport::tls::SuppliedTls;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The effective value of one key, as printed by `pico config show`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +25,8 @@ pub struct Setting {
     pub value: String,
     /// The source of the value: `default`, a file location, an environment variable or a flag.
     pub from: String,
+    /// The files, folders and sockets that the value names.
+    pub paths: Vec<PathBuf>,
 }
 
 /// The inputs from which a configuration is loaded.
@@ -452,7 +454,10 @@ impl<S> Keys<S> {
                 }
                 Some(given) => (given.values.join(", "), given.source.clone()),
             };
-            all.push(Setting { key: key.name.to_owned(), value, from });
+            let values =
+                layers.assignments.get(key.name).into_iter().flat_map(|given| &given.values);
+            let paths = values.flat_map(|text| key.paths_in(text)).collect();
+            all.push(Setting { key: key.name.to_owned(), value, from, paths });
         }
         for (number, item) in layers.listeners.iter().enumerate() {
             all.extend(item.entries.iter().map(|entry| Setting {
@@ -463,6 +468,7 @@ impl<S> Keys<S> {
                     entry.text.clone()
                 },
                 from: item.location(entry.value_position),
+                paths: self.paths_in_listener(&entry.name, &entry.text),
             }));
         }
         all

@@ -23,6 +23,7 @@ mod kind;
 mod layers;
 mod listener_item;
 mod network_file;
+mod paths;
 pub mod private_ca;
 mod profile;
 #[cfg(feature = "cli")]

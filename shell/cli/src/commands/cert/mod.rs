@@ -23,7 +23,7 @@ use pico_io::sys::shell::Shell;
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 use subject::{AltName, Subject};
 
@@ -136,7 +136,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             writeln!(output, "\nWarning: most clients reject {name}. List each host name instead.");
     }
     if matches!(subject, Subject::Server(_)) && has_server_file() {
-        output.push_str(&configuration_steps(&cert, &key));
+        output.push_str(&configuration_steps(&path::absolute(&cert)?, &path::absolute(&key)?));
     } else {
         output.push_str(&next_steps(&subject, &dir.join(CA_CERT_FILE), &cert, &key));
     }

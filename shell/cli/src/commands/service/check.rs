@@ -196,7 +196,8 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let ports = addresses.filter_map(|setting| setting.value.rsplit(':').next()?.parse().ok());
     let state_directory = file("state-dir").or_else(|| needs.state_directory.clone());
     let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
-    let paths: Vec<_> = needs.paths.iter().cloned().chain(configured_paths(&settings)).collect();
+    let configured = settings.iter().flat_map(|setting| &setting.paths);
+    let paths = needs.paths.iter().chain(configured).cloned().collect();
     let cluster_keys = ["grace-period", "drain-delay", "cluster.join", "gossip.bind-addr"];
     let is_default_single_server = value("drain-delay").is_some()
         && settings.iter().all(|setting| {
@@ -301,15 +302,6 @@ fn service_locations(listener: &ListenerOptions) -> impl Iterator<Item = (&str, 
     })
 }
 
-/// Returns the values of the keys that name files or directories.
-fn configured_paths(settings: &[Setting]) -> impl Iterator<Item = PathBuf> {
-    let is_file =
-        |setting: &&Setting| PATH_KEY_SUFFIXES.iter().any(|end| setting.key.ends_with(end));
-    let given =
-        settings.iter().filter(|setting| setting.from != "default" && !setting.value.is_empty());
-    given.filter(is_file).flat_map(|setting| setting.value.split(", ")).map(PathBuf::from)
-}
-
 fn forwarder_requirements(matches: &ArgMatches) -> Result<(Vec<Setting>, Requirements), Refusal> {
     let (mut config, settings) = Forward::load(FORWARD_KEYS.sources(matches))?;
     forward::set_listeners(&mut config, matches)?;
@@ -365,7 +357,3 @@ fn require_state_directory_access(directory: &Path) -> Result<(), Refusal> {
     }
     Ok(())
 }
-
-/// The endings of the keys that name a file or a directory.
-const PATH_KEY_SUFFIXES: [&str; 8] =
-    ["file", "error-page", "-dir", "tls.cert", "tls.key", "-cas", "-ca", "tls.crl"];
