@@ -373,7 +373,8 @@ pub(super) const NAME: &str = "systemd";
 /// The state directory that systemd creates, as for the packaged unit.
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/pico";
 
-const EXEC_RELOAD: &str = "ExecReload=/bin/kill -HUP $MAINPID\n";
+/// Uses the shell's `kill`, because minimal systems lack `/bin/kill`.
+const EXEC_RELOAD: &str = "ExecReload=/bin/sh -c 'kill -HUP $$MAINPID'\n";
 /// Lets a single server keep its listening sockets open during a restart, but not after a failure.
 const SOCKET_STORE: &str = "NotifyAccess=exec\nFileDescriptorStoreMax=8192\n\
     ExecStopPost=-/bin/sh -c '[ $$SERVICE_RESULT = success ] || \

@@ -193,7 +193,7 @@ fn an_agent_service_reloads_on_request(on: &'static Runtime) {
     let is_online = |endpoint| server.client().call("GET", "/", endpoint, "").status == 200;
     write("one");
     let unit = host.run("install --user --dry-run --config agent.yaml").ok();
-    assert!(unit.contains("ExecReload=/bin/kill -HUP"), "{unit}");
+    assert!(unit.contains("ExecReload=/bin/sh -c 'kill -HUP $$MAINPID'"), "{unit}");
     let mut command = host.0.command("agent start --config agent.yaml");
     let agent = deploy(command.env("PICO_DAEMON_STATUS_FILE", host.0.path("status")));
     until("the first endpoint", || is_online("one"));
