@@ -115,7 +115,7 @@ class Ports(unittest.TestCase):
             release.deploy(*flags)
             return False
         except CommandError as error:
-            advice = re.search(r"with: (--force .*=\d+)", str(error))
+            advice = re.search(r"with: (--force\S* .*=\d+)", str(error))
             assert advice, error
             release.deploy(*flags, *advice[1].split())
             return True
@@ -165,7 +165,7 @@ class Ports(unittest.TestCase):
         ports = "--set=server.config.proxy.ports=20000"
         release.deploy(chart=OLD_CHART)
         release.deploy(ports, chart=OLD_CHART)
-        advice = re.search(r"with: (--force .*=\d+)", release.deploy(ports))
+        advice = re.search(r"with: (--force\S* .*=\d+)", release.deploy(ports))
         assert advice
         self.assertNotIn("WARNING", release.deploy(ports, *advice[1].split()))
         self.assertIn("20000/TCP>20000", service_ports(release))

@@ -117,9 +117,9 @@ release that Helm 3 has installed.
 {{- toJson $protocols }}
 {{- end }}
 
-{{/* Explains how to apply the ports that pico.unpatchablePorts found, at the revision .revision. */}}
+{{/* Explains how to apply the ports that pico.unpatchablePorts found, at the revision .revision and with the Helm version .helm. */}}
 {{- define "pico.forceAdvice" -}}
-Helm cannot patch a Service port that has both TCP and UDP ({{ trim .ports | abbrev 60 }}). Repeat the upgrade with: --force --set server.service.forcedRevision={{ .revision }}
+Helm cannot patch a Service port that has both TCP and UDP ({{ trim .ports | abbrev 60 }}). Repeat the upgrade with: {{ ternary "--force" "--force-replace" (hasPrefix "v3." .helm) }} --set server.service.forcedRevision={{ .revision }}
 {{- end }}
 
 {{/* The parts of a node's configuration that can give one number both protocols. */}}

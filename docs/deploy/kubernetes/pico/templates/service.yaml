@@ -7,7 +7,7 @@
 {{- $installed := lookup "v1" "ConfigMap" $.Release.Namespace (printf "%s-server" $.Release.Name) }}
 {{- $old := dig "data" "server.yaml" "" $installed | fromYaml | include "pico.portSettings" }}
 {{- if ne $old (include "pico.serverConfig" $ | fromYaml | include "pico.portSettings") }}
-{{- fail (include "pico.forceAdvice" (dict "ports" . "revision" $.Release.Revision)) }}
+{{- fail (include "pico.forceAdvice" (dict "ports" . "helm" $.Capabilities.HelmVersion.Version "revision" $.Release.Revision)) }}
 {{- end }}
 {{- end }}
 # The Service for clients and agents. It routes only to ready nodes.
