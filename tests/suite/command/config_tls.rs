@@ -28,7 +28,8 @@ fn wrong(on: &Runtime, dir: &Path, text: &str) -> Vec<String> {
     command.env("PICO_UPSTREAM_BIND_ADDR", "127.0.0.1:8002");
     let output = command.args(["config", "check", "x.yaml"]).current_dir(dir).output();
     let said = String::from_utf8(output.unwrap().stderr).unwrap();
-    said.lines().map(|line| line.replace("pico: x.yaml:", "")).collect()
+    let lines = said.lines().filter(|line| !line.contains("is relative to the working directory"));
+    lines.map(|line| line.replace("pico: x.yaml:", "")).collect()
 }
 
 /// Asserts that each line starts with the first string of its pair and contains the second.
