@@ -136,7 +136,9 @@ fn refusal_of_the_test_of_pico_doctor_is_no_problem() {
 
 #[test]
 fn login_rule_without_a_provider_is_listed() {
-    let mut rig = node(0);
+    let ports = vec![Port::Admin, Port::Upstream];
+    let mut rig = managed(Rig::numbered(0, 2, |config| config.token_ports = ports));
+    management_kit::ok(&mut rig, "PUT /rules/db", r#"{"allow": ["bob"]}"#);
     management_kit::ok(&mut rig, "PUT /rules/pay", r#"{"allow": ["*@example.com"]}"#);
     let (_, body) = call(&mut rig, "GET /status/problems", "");
     assert_eq!(lines(&body), ["blocked no_login_provider pay"]);

@@ -182,7 +182,8 @@ pub(super) fn check_login_provider(list: &mut List, node: &NodeView<'_>, cx: &Co
         return;
     }
     for rule in visible_rules(node, cx) {
-        if matches!(rule.authentication, Authentication::Login(_)) {
+        if matches!(&rule.authentication, Authentication::Login(allowed) if allowed.has_accounts())
+        {
             let message = "nobody can log in, because the server has no login provider";
             let problem = Problem::new(Kind::Blocked, message)
                 .with_reason("no_login_provider")
