@@ -242,7 +242,8 @@ fn long_help_lists_every_key_under_a_topic_heading(on: &'static Runtime) {
         let help = stdout(on, &format!("{command} --help"));
         let heading = |key: &str| {
             let flag = |value| help.split_once(&format!("\n      --{key}{value}"));
-            let (before, _) = [" <", " [<", "[=<"].into_iter().find_map(flag)?;
+            let alias = || help.split_once(&format!(" --{key}]"));
+            let (before, _) = [" <", " [<", "[=<"].into_iter().find_map(flag).or_else(alias)?;
             before.lines().rfind(|line| line.ends_with(':') && !line.starts_with(' '))
         };
         let keys = stdout(on, &format!("config show {kind} --json"));
@@ -263,7 +264,10 @@ fn help_shows_only_the_flags_that_apply_to_the_protocol(on: &'static Runtime) {
         ("tcp", [false, false, true, true]),
         ("udp", [false; 4]),
     ] {
-        let help = stdout(on, &format!("{command} --help"));
+        let short = stdout(on, &format!("{command} --help"));
+        assert_eq!(short, stdout(on, &format!("{command} -h")));
+        assert!(short.contains("--deny-networks") && short.contains("--help-all"), "{short}");
+        let help = stdout(on, &format!("{command} --help-all"));
         assert_eq!(flags.map(|flag| help.contains(flag)), shown, "{help}");
         let (common, _) = help.split_once("Server connection:").unwrap();
         assert!(common.contains("--service.access.networks"), "{help}");

@@ -54,7 +54,11 @@ fn output(on: &Runtime, arguments: &[&str]) -> String {
 
 /// Returns the flags and subcommands that a command lists in its help, recursively.
 fn commands_and_flags(on: &Runtime, command: &[&str]) -> Vec<String> {
-    let (help, name) = (output(on, &[command, &["--help"]].concat()), command.join(" "));
+    let mut help = output(on, &[command, &["--help"]].concat());
+    if help.contains("--help-all") {
+        help = output(on, &[command, &["--help-all"]].concat());
+    }
+    let name = command.join(" ");
     let name = if command.is_empty() { "pico" } else { &name };
     let lines = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
     let flags = lines.filter_map(|line| line.split([' ', '=', '[']).find(|w| w.starts_with("--")));

@@ -49,6 +49,7 @@ fn for_completion(command: &Command) -> Command {
         .about(about)
         .version(env!("CARGO_PKG_VERSION"))
         .allow_missing_positional(command.is_allow_missing_positional_set())
+        .disable_help_flag(command.is_disable_help_flag_set())
         .args(arguments)
         .subcommands(
             command

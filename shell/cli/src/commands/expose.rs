@@ -92,7 +92,7 @@ pub(super) fn short_commands() -> [Command; 3] {
     .map(|(name, about, examples)| {
         single_service_command(name, CommandForm::Short)
             .about(about)
-            .after_help(format!("{examples}\n\nUse --help to list all options."))
+            .after_help(examples)
             .after_long_help(format!("{SHORT_NOTES}\n\n{examples}"))
     })
 }
@@ -107,7 +107,7 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
         CommandForm::Short => endpoint
             .long("name")
             .value_name("NAME")
-            .help("Endpoint name [default: your user name and a suffix derived from the port]"),
+            .help("Endpoint name [default: derived from your name and the port]"),
     };
     let service =
         Arg::new(ADDR_ARG).value_name("SERVICE").required(true).help(if protocol == UDP {
@@ -220,7 +220,7 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
     let has = |name: &str| command.get_arguments().any(|argument| argument.get_id() == name);
     match flag.strip_prefix("--")? {
         ALLOW_ARG | BASIC_AUTH_ARG | PRIVATE_ARG if command.get_name() == UDP => {
-            Some("UDP clients cannot present credentials; use --service.access.networks")
+            Some("UDP clients cannot present credentials; use --networks")
         }
         LINK_LIFETIME_ARG if has(PRIVATE_ARG) => {
             Some("--link-lifetime applies only to HTTP; a private TCP endpoint has no link")
@@ -242,9 +242,9 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
         PUBLIC_ARG if command.get_name() == START_COMMAND => {
             Some("set access.public: true for each listener in the file that anyone may use")
         }
-        BASIC_AUTH_ARG if has(PRIVATE_ARG) => Some(
-            "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",
-        ),
+        BASIC_AUTH_ARG if has(PRIVATE_ARG) => {
+            Some("--basic-auth applies only to HTTP; for TCP, use --private or --networks")
+        }
         _ => None,
     }
 }
@@ -285,7 +285,7 @@ pub(super) fn run<P: Platform>(
 ) -> Result<(), Failure> {
     if matches!(name, TCP | UDP) && std::env::var_os("PICO_BASIC_AUTH").is_some() {
         let why = "PICO_BASIC_AUTH cannot be enforced on a TCP or UDP listener; unset it, and use \
-                   service.access.networks, or --private for TCP";
+                   --networks, or --private for TCP";
         return Err(Refusal(why.into()).into());
     }
     let mut sources = AGENT_KEYS.sources(matches);
@@ -503,14 +503,14 @@ Examples:
 
 const TCP_EXAMPLES: &str = "\
 Examples:
-  pico agent tcp db 5432
+  pico agent tcp db 5432 --private
   pico agent tcp ssh 10.0.0.7:22 --connect.url https://pico.example.com:8002
-  pico agent tcp mail 25 --service.proxy-protocol v2
+      Clients connect with pico forward, as in pico forward ssh 2222
+  pico agent tcp mail 25 --public-port --service.proxy-protocol v2
 
 Use --help to list all options.";
 
 const UDP_EXAMPLES: &str = "\
 Examples:
   pico udp 51820 --public-port
-  pico agent udp dns 10.0.0.7:53
-      Without the flag, clients need a port from pico port add, or in the server's proxy.udp";
+  pico udp 10.0.0.7:53 --name dns --public-port --networks 192.0.2.0/24";

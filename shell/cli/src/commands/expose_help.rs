@@ -1,10 +1,11 @@
 //! Selects the flags that the help of `pico http`, `pico tcp` and `pico udp` shows, and their order.
 //! Hidden flags keep working.
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 use pico_io::config::ListenerKind;
 
-/// Moves the common flags to the top, and hides those that do not apply to the command's protocol.
+/// Limits `--help` to the common flags, moves them to the top of `--help-all`, and hides the flags
+/// that do not apply to the command's protocol.
 pub(super) fn tailor(command: Command) -> Command {
     let (kind, hidden): (_, &[&[&str]]) = match command.get_name() {
         "http" => (ListenerKind::Http, &[TCP_ONLY, HTTP_DUPLICATES]),
@@ -13,23 +14,37 @@ pub(super) fn tailor(command: Command) -> Command {
         }
         _ => (ListenerKind::Udp, &[HTTP_ONLY, TCP_ONLY, NOT_FOR_UDP]),
     };
-    command.mut_args(|arg: Arg| {
-        let Some(name) = arg.get_long() else { return arg };
+    let command = command.mut_args(|arg: Arg| {
+        let name = arg.get_id().as_str();
         let is_listed = hidden.iter().copied().flatten().any(|prefix| name.starts_with(prefix));
         if is_listed || kind.lacks_key(name) {
             return arg.hide(true);
         }
-        if COMMON.contains(&name) { arg.help_heading(None) } else { arg }
-    })
+        match SUMMARIES.iter().find(|(key, _)| *key == name) {
+            Some((_, summary)) => arg.help_heading(None).hide_short_help(false).help(*summary),
+            None if NEAR_TOP.contains(&name) => arg.help_heading(None),
+            None => arg,
+        }
+    });
+    let help = |name: &'static str| Arg::new(name).long(name);
+    command.disable_help_flag(true).args([
+        help("help").short('h').action(ArgAction::HelpShort).help("Print the common options"),
+        help("help-all").action(ArgAction::HelpLong).help("Print all options"),
+    ])
 }
 
-/// The configuration keys that many users need.
-const COMMON: &[&str] = &[
-    "service.access.networks",
-    "service.host-header",
-    "service.request-headers",
-    "service.response-headers",
+/// The configuration keys that `--help` lists, each with a description that fits on one line.
+const SUMMARIES: &[(&str, &str)] = &[
+    ("service.access.networks", "Allow only these client addresses, as in 192.0.2.0/24"),
+    ("service.access.deny-networks", "Refuse these client addresses"),
+    ("service.access.methods", "Allow only these methods, as in GET,HEAD"),
+    ("service.access.paths", "Allow only these paths, as in '/hooks/*'"),
+    ("connect.url", "URL of the server [default: from pico login]"),
 ];
+
+/// The keys that only the examples of `--help` show, because their flags are too wide.
+const NEAR_TOP: &[&str] =
+    &["service.host-header", "service.request-headers", "service.response-headers"];
 
 // The following lists hold prefixes of flags. A listener's key that does not apply to a protocol
 // needs no entry, because its row names its protocols.

@@ -39,7 +39,9 @@ pub(super) fn explain_unsupported(
         if matches!(path, [] | ["agent"]) && (Folder::is_path(name) || parse_service(name).is_ok())
         {
             let service = if name.parse::<u16>().is_ok() { name } else { "SERVICE" };
-            return Some(format!("expected a command; did you mean pico http {service}?"));
+            return Some(format!(
+                "expected a command; did you mean pico http {service} --private?"
+            ));
         }
         let typed = [path, &[name.as_str()]].concat().join(" ");
         let (_, advice) = UNSUPPORTED_COMMANDS
@@ -72,7 +74,8 @@ pub(super) fn explain_unsupported(
         ) => TCP_ADDRESS_ADVICE.into(),
         (["http"], "url" | "domain" | "hostname") => public_url_advice(flag),
         (["agent", "http"], "domain" | "hostname" | "subdomain") => {
-            "give the endpoint's name before the service, as in pico agent http shop 3000".into()
+            "give the endpoint's name before the service, as in pico agent http shop 3000 --private"
+                .into()
         }
         (["http" | "tcp"] | ["agent", _], _) => flag_advice(name, command)?,
         _ => return None,
@@ -132,8 +135,8 @@ fn file_url_to_path(address: &str) -> Result<String, String> {
 /// The flags of ngrok that are accepted, each with Pico's name.
 const ALIASES: &[(&str, &str)] = &[
     ("authtoken", "connect.token"),
-    ("cidr-allow", "service.access.networks"),
-    ("cidr-deny", "service.access.deny-networks"),
+    ("cidr-allow", "networks"),
+    ("cidr-deny", "deny-networks"),
     ("host-header", "service.host-header"),
     ("log-format", "log.format"),
     ("log-level", "log.level"),
@@ -152,7 +155,7 @@ const UNSUPPORTED_FLAGS: &[(&[&str], &str)] = &[
         "use --service.tls.root-cas for the service's certificate, or --connect.tls.root-cas for \
          the server's; --service.tls.insecure-skip-verify accepts any certificate of the service",
     ),
-    (&["port", "local-port"], "pass the port without a flag, as in pico http 3000"),
+    (&["port", "local-port"], "pass the port without a flag, as in pico http 3000 --private"),
     (&["background", "daemon", "detach"], "to run in the background, use pico service install"),
     (&["oauth-allow-email"], "use --allow ann@example.com"),
     (&["oauth-allow-domain"], "use --allow '*@example.com'"),
@@ -169,7 +172,7 @@ const UNSUPPORTED_FLAGS: &[(&[&str], &str)] = &[
     ),
     (
         &["traffic-policy*", "policy-file"],
-        "Pico has no traffic policies; use --basic-auth, --allow, --route or --service.access.*, \
+        "Pico has no traffic policies; use --basic-auth, --allow, --route, --networks or --paths, \
          or set a rule on the server with pico rule set",
     ),
     (&["pooling-enabled"], "remove the flag: agents with the same name always share the requests"),

@@ -13,9 +13,18 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
 use std::fmt::Write as _;
 
+/// The agent's `service.access` keys whose flags are those of `pico rule set`.
+const RULE_FLAGS: [&str; 4] = ["networks", "deny-networks", "methods", "paths"];
+
 impl<S> Key<S> {
     fn action(&self) -> ArgAction {
         if self.is_list() { ArgAction::Append } else { ArgAction::Set }
+    }
+
+    /// Returns the flag's name, which is the key's unless `pico rule set` has the same flag.
+    fn flag_name(&self) -> &'static str {
+        let short = self.name.strip_prefix("service.access.");
+        short.filter(|name| RULE_FLAGS.contains(name)).unwrap_or(self.name)
     }
 
     /// Returns the default value as help text shows it, or `None` if the key has no default.
@@ -33,8 +42,9 @@ impl<S> Key<S> {
     fn long_help(&self) -> String {
         let repeatable = self.is_list().then(|| "[repeatable]".to_owned());
         let variable = Some(format!("[env: {}]", self.env_var_name()));
+        let alias = (self.flag_name() != self.name).then(|| format!("[alias: --{}]", self.name));
         let labels: Vec<_> =
-            [self.default_label(), repeatable, variable].into_iter().flatten().collect();
+            [self.default_label(), repeatable, variable, alias].into_iter().flatten().collect();
         format!("{}\n{}", self.help, labels.join(" "))
     }
 
@@ -48,8 +58,11 @@ impl<S> Key<S> {
         };
         // Each use of the flag gives one header, as in `--request-header`.
         let singular = self.name.strip_prefix("service.").and_then(|name| name.strip_suffix('s'));
+        let name = self.flag_name();
+        let aliases = [self.name, name.trim_end_matches('s')];
         Arg::new(self.name)
-            .long(self.name)
+            .long(name)
+            .aliases(aliases.into_iter().filter(|_| name != self.name))
             .visible_aliases(singular.filter(|_| is_headers_key(self.name)))
             .env(self.env_var_name())
             // The long help names the variable, and must never show its value.
@@ -177,7 +190,7 @@ impl<S> Keys<S> {
             let mut values: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
             let is_variable = matches.value_source(key.name) == Some(ValueSource::EnvVariable);
             let mut source =
-                if is_variable { key.env_var_name() } else { format!("--{}", key.name) };
+                if is_variable { key.env_var_name() } else { format!("--{}", key.flag_name()) };
             if key.shape == Shape::Switch && matches.get_flag(&key.negated_flag_name()) {
                 values = vec!["false".into()];
                 source = format!("--{}", key.negated_flag_name());
