@@ -291,7 +291,7 @@ cluster: {{ keys-file: {keys}/cluster.keys, join: {seeds} }}
         await self.start("udp", agent, "agent", "udp", "alice-udp", f"127.0.0.1:{udp}", "--public-port")
         for name in ("web", "shell", "tcp", "udp"):
             await self.wait_for_log(name, r"Status .*online")
-        tcp_url, udp_url = [await self.wait_for_log(name, r"Public +\S+:(\d+)") for name in ("tcp", "udp")]
+        tcp_url, udp_url = [await self.wait_for_log(name, r"URL +\S+:(\d+)") for name in ("tcp", "udp")]
         return int(tcp_url[1]), int(udp_url[1])
 
     async def start_sshd(self) -> int:

@@ -19,7 +19,7 @@ fn agent_prints_the_public_urls_of_its_endpoint(on: Pair) {
     let mut agent = on.agent.run(&["agent", "http", "Shop", &target, "--connect.url", &url]);
     let mut said = || {
         agent.wait_for_next("the URL", |line| {
-            behind_time(line)?.strip_prefix("Public     ").map(str::to_owned)
+            behind_time(line)?.strip_prefix("URL        ").map(str::to_owned)
         })
     };
     let own = format!("https://shop.example.com:8443  ->  http://{target}");

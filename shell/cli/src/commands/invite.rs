@@ -57,6 +57,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let text = |name| matches.get_one::<String>(name).map(String::as_str);
+    confirm_name(text(NAME_ARG).unwrap_or_default(), matches)?;
     let node = LocalNode::from_config_flag(matches)?
         .map_or_else(LocalNode::discover, |node| Ok(Some(node)))?;
     let node = node.map_or_else(LocalNode::of_service, |node| Ok(Some(node)))?;
@@ -151,6 +152,19 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     warn_if_unencrypted(profile);
     Ok(())
+}
+
+/// Asks before inviting a user whose name was probably meant as a subcommand.
+fn confirm_name(name: &str, matches: &ArgMatches) -> io::Result<()> {
+    let advice = match name {
+        "list" | "ls" | "show" | "get" | "status" => {
+            "pico tenant list shows the users, and pico credential list USER their invites"
+        }
+        "revoke" | "delete" | "remove" | "rm" => "pico revoke token withdraws an invite",
+        "create" | "add" | "new" | "help" => "see pico invite --help",
+        _ => return Ok(()),
+    };
+    confirmation::require(&format!("this invites a user named {name}; {advice}"), matches)
 }
 
 /// Has the running node create a credential, and its tenant if necessary. Returns the ID, the token

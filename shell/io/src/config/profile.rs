@@ -261,7 +261,10 @@ impl<S> Keys<S> {
         });
         let name = selected.as_ref().filter(|_| invited.is_none()).map(|(name, _)| name.clone());
         selected = selected.map(|(name, profile)| (format!("profile {name}"), profile));
-        let Some((from, profile)) = invited.or(selected) else { return };
+        let Some((from, profile)) = invited.or(selected) else {
+            errors.ok_or_record(check_default_server(prefix, layers));
+            return;
+        };
         if !is_explicit {
             errors.ok_or_record(check_fallback(prefix, &from, layers));
         }
@@ -340,6 +343,20 @@ fn profile_from_invite(prefix: &str, layers: &Layers) -> Option<(String, Profile
     let url = fields.text(invite::URL_TAG)?.to_owned();
     let proxy_url = fields.text(invite::PROXY_URL_TAG).map(str::to_owned);
     Some((from, Profile { url, proxy_url, ..Profile::default() }))
+}
+
+/// Checks that the server on this machine does not replace one that an empty variable was meant to
+/// name. A CI system passes a missing secret as an empty variable.
+fn check_default_server(prefix: &str, layers: &Layers) -> Result<(), String> {
+    let keys = ["url", "token", "token-file"].map(|key| format!("{prefix}{key}"));
+    let mut empty = keys.iter().filter_map(|key| layers.empty_source(key));
+    match empty.find(|from| from.starts_with("PICO_")) {
+        Some(variable) if !keys.iter().any(|key| layers.is_given(key)) => Err(format!(
+            "{variable} is empty, and nothing else names a server; set it, or remove it to use \
+             the server on this machine"
+        )),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Checks that `fallback` does not replace a server that is empty by mistake. Warns about the empty

@@ -17,11 +17,13 @@ impl Screen {
     ) {
         let address = url.to_owned() + &link.target();
         let expires = link.expires().as_unix();
-        let time = Clock::local(expires).unwrap_or_else(|| "never".into());
+        let time = Clock::local(expires).map(|time| time + ", or ").unwrap_or_default();
         let place =
             if url.is_empty() { format!(" on the host of {endpoint}") } else { String::new() };
-        let lines =
-            [format!("Link       {}{place}", escape(&address)), format!("Expires    {time}")];
+        let lines = [
+            format!("Link       {}{place}", escape(&address)),
+            format!("Expires    {time}when this process exits"),
+        ];
         match self {
             Self::Live(live) => {
                 let listed =

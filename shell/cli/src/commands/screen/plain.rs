@@ -60,7 +60,7 @@ pub(super) fn format_log_event(event: &LogEvent, shared: &AmbiguousListeners) ->
         }
         LogEvent::PublicUrls { endpoint, service, urls } if urls.is_empty() => {
             format!(
-                "Public     {} no longer has a public URL",
+                "URL        {} no longer has a public URL",
                 shared.display_name(endpoint, service)
             )
         }
@@ -85,7 +85,7 @@ pub(super) fn format_log_event(event: &LogEvent, shared: &AmbiguousListeners) ->
 
 /// Formats a service's public URLs.
 pub(super) fn format_public_urls(urls: &[String], service: &str) -> String {
-    format!("Public     {}  ->  {}", urls.join(", "), service_url(service))
+    format!("URL        {}  ->  {}", urls.join(", "), service_url(service))
 }
 
 /// Appends a request to `line`, including its endpoint if the agent has `many` listeners.

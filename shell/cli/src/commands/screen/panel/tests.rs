@@ -92,7 +92,7 @@ fn public_url_is_shown_when_the_endpoint_has_one() {
         let event = LogEvent::PublicUrls { endpoint, service, urls: vec!["https://a.b".into()] };
         (block.on_log_event(at(0), &event, WIDE), block.render(at(0), WIDE))
     };
-    let public = "Public     https://a.b  ->  http://localhost:3000";
+    let public = "URL        https://a.b  ->  http://localhost:3000";
     let (line, block) = told(&shops(1));
     assert_eq!((line, &*block[0]), (None, "  Endpoint   shop-0"));
     assert_eq!((&*block[1], block.len()), (&*format!("  {public}"), 4));
