@@ -247,7 +247,7 @@ pub mod udp {
 
 /// The recognition of invites in text.
 pub mod invite {
-    pub use crate::access::auth::invite::{contains_invite, invite_offsets};
+    pub use crate::access::auth::invite::{TENANT_API_PREFIX, contains_invite, invite_offsets};
 }
 
 /// The revocations that a node enforces.

@@ -77,6 +77,7 @@ impl Run {
     ) -> MachineId {
         let options = Options {
             endpoint: self.work.endpoints[endpoint].parse().expect("the generated name is valid"),
+            full_name: None,
             server: Server {
                 host: self.server_name(self.world.member(location.process)),
                 port: PORTS[0].1,

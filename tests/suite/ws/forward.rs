@@ -312,6 +312,30 @@ fn a_proxy_is_dialed_instead_of_the_server_and_its_refusal_is_final() {
 }
 
 #[test]
+fn full_name_is_tried_only_until_one_of_the_names_has_worked() {
+    let new_rig = || Rig::new(Options { full_name: "alice-db".parse().ok(), ..options() });
+    let refuse = |rig: &mut Rig| {
+        rig.accept("pico.example.com");
+        let node = rig.connect(1);
+        rig.refuse(node, 403, "forbidden");
+    };
+    let mut rig = new_rig();
+    refuse(&mut rig);
+    let Some(Action::Resolve { ask, .. }) = rig.actions.pop() else { panic!("no second attempt") };
+    rig.input(Input::Resolved { ask, result: Ok(vec![address(1)]) });
+    let node = rig.connect(1);
+    assert!(rig.upgrade(node).contains("/tcp/alice-db "));
+    rig.accept("pico.example.com");
+    let node = rig.connect(1);
+    assert!(rig.upgrade(node).contains("/tcp/alice-db "));
+
+    let mut rig = new_rig();
+    rig.open();
+    refuse(&mut rig);
+    assert!(matches!(rig.failure(), Some(Failure::Refused { status: 403, .. })));
+}
+
+#[test]
 fn new_connections_present_the_latest_valid_token() {
     let mut rig = Rig::new(Options { token: Some(BearerToken("old".into())), ..options() });
     for token in ["new", "bad\r\nx: y"] {

@@ -1,5 +1,9 @@
 //! Recognizes invites (`spec/profiles.md`), which are as secret as the tokens in them.
 
+/// The text that the tenants' API puts before an invite, so that the verifier selects the user's
+/// token even if the invite also has an admin token. Readers ignore any text before an invite.
+pub const TENANT_API_PREFIX: &[u8] = b"tenant:";
+
 /// Iterates over the offsets in `text` at which an invite of any version appears to start. The
 /// invite may be incomplete, or continue on another line.
 pub fn invite_offsets(text: &[u8]) -> impl Iterator<Item = usize> {

@@ -10,6 +10,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::race::{ATTEMPT_DELAY, AddressRace};
 use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::protocols::resume::handshake::Ticket;
+use crate::routing::EndpointId;
 
 /// Races the server's addresses. Each opening handshake has an effect at the agent, so another one
 /// starts only when the previous one has failed or is overdue. An overdue handshake stays open.
@@ -33,6 +34,10 @@ pub(super) struct Dialer {
     handshakes: Vec<Handshake>,
     /// The latest failure of an opening handshake, which is more informative than a failed dial.
     failure: Option<Failure>,
+    /// The name in the latest handshake.
+    endpoint: Option<EndpointId>,
+    /// The refusal of the name as given, while its full name is tried.
+    name_refusal: Option<Failure>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +66,8 @@ impl Dialer {
             address_race: AddressRace::new(&[]),
             handshakes: Vec::new(),
             failure: None,
+            endpoint: None,
+            name_refusal: None,
         }
     }
 
@@ -124,7 +131,11 @@ impl Dialer {
         if self.handshakes.len() >= HANDSHAKES_MAX {
             io.close(self.handshakes.remove(1).conn, false);
         }
-        let handshake = Handshake::start(io, (conn, to), self.ticket, self.last_received_at);
+        let full_name = io.options.full_name.as_ref().filter(|_| self.name_refusal.is_some());
+        let endpoint = io.settled_endpoint.as_ref().or(full_name).unwrap_or(&io.options.endpoint);
+        let endpoint = self.endpoint.insert(endpoint.clone());
+        let handshake =
+            Handshake::start(io, (conn, to), endpoint, self.ticket, self.last_received_at);
         self.deadline = match self.ticket {
             Some(_) => io.now() + RESUME_OVERDUE_AFTER + self.timeout_margin,
             // The kernel of a frozen node accepts connections, but completes no TLS handshake.
@@ -172,6 +183,30 @@ impl Dialer {
     /// Returns an open WebSocket, or the failure once no address is left. With a ticket, overdue
     /// handshakes can yield further results.
     pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<OpenWebSocket, Failure>> {
+        match self.poll_handshakes(io)? {
+            Ok(opened) => {
+                io.settled_endpoint = io.settled_endpoint.take().or(self.endpoint.take());
+                Some(Ok(opened))
+            }
+            Err(failure) if failure.refuses_name() => self.on_name_refused(io, failure).map(Err),
+            Err(failure) => Some(Err(failure)),
+        }
+    }
+
+    /// Starts again with the full name, or else returns the refusal of the name as given.
+    fn on_name_refused(&mut self, io: &mut Io, failure: Failure) -> Option<Failure> {
+        let given = Some(&io.options.endpoint);
+        let may_be_short = io.options.full_name.is_some() && io.settled_endpoint.as_ref() != given;
+        if !may_be_short || self.endpoint.as_ref() != given || self.name_refusal.is_some() {
+            return Some(self.name_refusal.take().unwrap_or(failure));
+        }
+        self.name_refusal = Some(failure);
+        self.cancel(io);
+        self.start(io, Duration::ZERO, io.now());
+        None
+    }
+
+    fn poll_handshakes(&mut self, io: &mut Io) -> Option<Result<OpenWebSocket, Failure>> {
         while let Some((index, result)) = self
             .handshakes
             .iter_mut()

@@ -17,6 +17,7 @@ use crate::protocols::resume::handshake::{
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
 use crate::protocols::ws;
+use crate::routing::EndpointId;
 
 /// A request for a new or resumed connection that awaits its response.
 #[derive(Debug)]
@@ -47,6 +48,7 @@ impl Handshake {
     pub(super) fn start(
         io: &mut Io,
         (conn, address): (ConnId, SocketAddr),
+        endpoint: &EndpointId,
         ticket: Option<Ticket>,
         heard_at: Instant,
     ) -> Self {
@@ -56,8 +58,7 @@ impl Handshake {
         let number = io.handshake_count;
         let host = authority(&options.server.host, options.server.port, options.transport);
         let suffix = ticket.map_or("", |_| PATH_SUFFIX);
-        let target =
-            format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH_PREFIX, options.endpoint);
+        let target = format!("{}{}{endpoint}{suffix}", options.server.prefix, tcp::PATH_PREFIX);
         let mut fields = Fields::new();
         fields.push(b"x-pico-endpoint", tcp::ENDPOINT_HEADER_PLACEHOLDER.as_bytes());
         ticket

@@ -8,6 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{self, Action, Interest};
+use crate::routing::EndpointId;
 
 /// Identifies a forwarded connection.
 pub(super) type SessionId = u64;
@@ -22,6 +23,9 @@ pub(super) struct Io {
     pub(super) rng: Rng,
     /// The address that accepted the latest connection, and is therefore tried first.
     pub(super) preferred_address: Option<SocketAddr>,
+    /// The name with which the first connection has succeeded. It never changes, so that an outage
+    /// cannot send clients to another service.
+    pub(super) settled_endpoint: Option<EndpointId>,
     pub(super) actions: VecDeque<Action<Message>>,
     pub(super) reports: VecDeque<Report>,
     /// The connection that waits for each DNS lookup.
@@ -51,6 +55,7 @@ impl Io {
             rng: seed.fork("handshakes").into_rng(),
             seed,
             preferred_address: None,
+            settled_endpoint: None,
             actions: VecDeque::new(),
             reports: VecDeque::new(),
             lookups: BTreeMap::new(),

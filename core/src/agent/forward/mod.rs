@@ -25,6 +25,9 @@ use crate::routing::EndpointId;
 pub struct Options {
     /// The TCP endpoint to which all connections are forwarded.
     pub endpoint: EndpointId,
+    /// The name for which `endpoint` may be short. Only the server knows whether the token reaches
+    /// another user's endpoint, so this name is tried after the server has refused `endpoint`.
+    pub full_name: Option<EndpointId>,
     /// The proxy port of a node or load balancer.
     pub server: Server,
     /// The transport to the server.
@@ -126,9 +129,18 @@ impl Failure {
 
     /// Returns whether every node would refuse the same request.
     fn is_final_refusal(&self) -> bool {
+        self.is_refusal_for(&FINAL_REFUSALS[..])
+    }
+
+    /// Returns whether a wrong endpoint name can have caused the failure.
+    fn refuses_name(&self) -> bool {
+        self.is_refusal_for(&[Reason::NoUpstream, Reason::Forbidden])
+    }
+
+    fn is_refusal_for(&self, reasons: &[Reason]) -> bool {
         let refusal = self.refusal().filter(Refusal::is_from_node);
         refusal.is_some_and(|refusal| {
-            FINAL_REFUSALS.iter().any(|reason| refusal.error_code() == reason.codes().code)
+            reasons.iter().any(|reason| refusal.error_code() == reason.codes().code)
         })
     }
 

@@ -1,7 +1,7 @@
 //! Authorizes a request to the admin API and collects its body, on any port and HTTP version.
 
 use crate::access::auth::Token;
-use crate::access::auth::invite::contains_invite;
+use crate::access::auth::invite::{TENANT_API_PREFIX, contains_invite};
 use crate::access::auth::principal::TokenError;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -241,9 +241,11 @@ impl IncomingRequest {
 /// The admin port treats an invite like any other token, because it can hold an admin token.
 fn find_credential(fields: &Fields, port: Port) -> Option<Token> {
     let token = Token::find(fields, "authorization")?.ok()?;
-    let text = String::from_utf8_lossy(token);
-    (is_credential(token) || port != Port::Admin && contains_invite(&text))
-        .then(|| Token::new(token))
+    if is_credential(token) {
+        return Some(Token::new(token));
+    }
+    let is_invite = port != Port::Admin && contains_invite(&String::from_utf8_lossy(token));
+    is_invite.then(|| Token::new(&[TENANT_API_PREFIX, token].concat()))
 }
 
 fn fail(reason: Reason) -> NextStep {

@@ -1,6 +1,8 @@
 //! The HTTP client that commands use to call a node's admin API.
 
-use super::admin_target::{self, AdminTarget, Credentials, UrlSource, no_admin_access_message};
+use super::admin_target::{
+    self, AdminTarget, Credentials, UrlSource, no_admin_access_message, ssh_hint,
+};
 use super::{option, tls};
 use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
@@ -17,7 +19,7 @@ use pico_io::parse::secret;
 use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use pico_io::transport::proxy::ProxyUrl;
-use pico_io::transport::tls::{ClientTls, SuppliedTls};
+use pico_io::transport::tls::ClientTls;
 use std::io;
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
         .env("PICO_ADMIN_URL")
         .hide_env_values(true);
     let token =
-        option(TOKEN_FILE_ARG, "FILE", "File with the admin token, if the port requires one")
+        option(TOKEN_FILE_ARG, "FILE", "File with the token [default with --url: PICO_TOKEN]")
             .value_hint(ValueHint::FilePath)
             .env("PICO_ADMIN_TOKEN_FILE")
             .hide_env_values(true);
@@ -46,6 +48,10 @@ pub(super) struct Session {
     credentials: Credentials,
     /// What to do if the port is unreachable.
     unreachable_hint: String,
+    /// The token with which the user registers endpoints, and which determines short names.
+    pub(super) user_token: Option<String>,
+    /// Why an admin is using the tenant API instead of the admin port.
+    admin_failure: Option<String>,
     /// Whether the user has answered every question in advance, with `--yes`.
     pub(super) is_confirmed: bool,
     /// Whether the node should refuse a change whose names look mistyped.
@@ -84,8 +90,37 @@ impl Session {
         AdminTarget::select(matches, url, matches.contains_id(TOKEN_FILE_ARG))
     }
 
-    /// Creates a client for `target`, whose token and TLS settings the flags override.
+    /// Creates a client for `target`, or for self-service if a profile's admin port is unavailable.
     pub(super) fn open_target<P: Platform>(
+        matches: &ArgMatches,
+        target: AdminTarget,
+    ) -> Result<Self, Failure> {
+        let self_service = target.self_service().filter(|_| !matches.contains_id(TOKEN_FILE_ARG));
+        let mut source = match &target.source {
+            UrlSource::Discovered(source) => Some(source.clone()),
+            UrlSource::AdminProfile(name, _) => Some(format!("profile {name} ({})", target.url)),
+            UrlSource::TenantProfile(name, _) => Some(format!("profile {name}")),
+            UrlSource::FlagOrDefault
+            | UrlSource::DefaultAfterInvalidConfig
+            | UrlSource::ProfileWithoutAdmin(..)
+            | UrlSource::AgentServer => None,
+        };
+        let mut session = Self::connect_with_flags::<P>(matches, target)?;
+        if let Some(fallback) = self_service
+            && let Some(why) = session.probe()
+        {
+            session = Self::connect_with_flags::<P>(matches, fallback)?;
+            session.admin_failure = Some(why);
+            source = Some("self-service, because the admin port is unavailable".into());
+        }
+        if let Some(source) = source {
+            log::write_stderr(&format!("using {source}"));
+        }
+        Ok(session)
+    }
+
+    /// Creates a client for `target`, whose token and TLS settings the flags override.
+    fn connect_with_flags<P: Platform>(
         matches: &ArgMatches,
         mut target: AdminTarget,
     ) -> Result<Self, Failure> {
@@ -96,7 +131,7 @@ impl Session {
         {
             return Err(io::Error::other(no_admin_access_message(name, profile)).into());
         }
-        let ((host, _), _, secure) = parse_url(&target.url)?;
+        let ((host, _), prefix, secure) = parse_url(&target.url)?;
         let profile =
             tls::build_profile(matches, &host, secure, "--url", target.tls.root_cas.as_deref())?;
         if let Some(profile) = profile {
@@ -106,14 +141,13 @@ impl Session {
         }
         if let Some(file) = matches.get_one::<String>(TOKEN_FILE_ARG) {
             let channel = Channel::of_url(&target.url);
-            let token = secret::read_admin_token("--token-file", file.as_ref(), channel)
-                .map_err(Refusal)?;
+            let read = if prefix.is_empty() {
+                secret::read_admin_token
+            } else {
+                secret::read_client_token
+            };
+            let token = read("--token-file", file.as_ref(), channel).map_err(Refusal)?;
             target.credentials = Credentials::Token(token);
-        }
-        if let UrlSource::Discovered(source) = &target.source {
-            log::write_stderr(&format!("using {source}"));
-        } else if let UrlSource::TenantProfile(name, _) = &target.source {
-            log::write_stderr(&format!("using profile {name}"));
         }
         Self::connect::<P>(target)
     }
@@ -128,6 +162,7 @@ impl Session {
         }
         let mut client = Client::new::<P>();
         client.tls = target.tls;
+        client.supplied_tls = target.supplied_tls;
         client.timeout = RESPONSE_TIMEOUT;
         client.body_max = RESPONSE_BYTES_MAX;
         client.redirects_max = 0;
@@ -141,10 +176,18 @@ impl Session {
                  the node, or pass --url and --token-file"
                     .into()
             }
-            UrlSource::Discovered(_) => "check that the node is running".into(),
+            UrlSource::Discovered(_) => NODE_HINT.into(),
+            UrlSource::AdminProfile(_, profile) => {
+                ssh_hint(profile).unwrap_or_else(|| NODE_HINT.into())
+            }
             UrlSource::TenantProfile(..) | UrlSource::AgentServer => {
                 "run pico doctor to find the cause".into()
             }
+        };
+        let user_token = if let UrlSource::AdminProfile(_, profile) = &target.source {
+            profile.token.clone()
+        } else {
+            target.credentials.credential().map(String::from)
         };
         let host = format_host_port(&host, port);
         Ok(Self {
@@ -154,14 +197,15 @@ impl Session {
             path_prefix: prefix,
             credentials: target.credentials,
             unreachable_hint: hint,
+            user_token,
+            admin_failure: None,
             is_confirmed: false,
             checks_names: false,
         })
     }
 
-    /// Makes requests use an HTTP proxy, and trust an invite's CA, as an agent does.
-    pub(super) fn connect_like_agent(&mut self, url: ProxyUrl, supplied_tls: SuppliedTls) {
-        self.client.supplied_tls = supplied_tls;
+    /// Makes requests use an HTTP proxy, as an agent does.
+    pub(super) fn connect_like_agent(&mut self, url: ProxyUrl) {
         self.client.use_proxy = true;
         self.client.proxy_url = url;
     }
@@ -169,6 +213,24 @@ impl Session {
     /// Makes requests to `host` use these addresses instead of the system's DNS server.
     pub(super) fn override_host(&mut self, host: &str, addresses: &[std::net::IpAddr]) {
         self.client.host_overrides.insert(host.into(), addresses.to_vec());
+    }
+
+    /// Returns why the port is unreachable, or does not accept the token.
+    pub(super) fn probe(&mut self) -> Option<String> {
+        let error = self.get("/whoami").err()?;
+        let code = error_code(&error);
+        code.is_none_or(|code| code == Reason::Unauthenticated.codes().code)
+            .then(|| error.to_string())
+    }
+
+    /// Returns whether the requests have only a tenant's rights.
+    pub(super) fn is_tenant(&self) -> bool {
+        self.credentials.credential().is_some()
+    }
+
+    /// Returns whether the user is an admin, but has only a tenant's rights for now.
+    pub(super) const fn lacks_admin_port(&self) -> bool {
+        self.admin_failure.is_some()
     }
 
     /// Sends a GET request and returns the response body.
@@ -189,6 +251,32 @@ impl Session {
     /// Sends a request with an optional header and JSON body, and returns the response body. Any
     /// status other than 200 and 201 is an error.
     pub(super) fn send(
+        &mut self,
+        method: Method,
+        target: &str,
+        header: Option<(&str, &str)>,
+        body: Option<String>,
+    ) -> io::Result<String> {
+        let mut result = self.send_once(method.clone(), target, header, body.clone());
+        // A tenant knows the server's URL, which is that of the proxy port.
+        if result.as_ref().err().and_then(error_code) == Some(Reason::MissingEndpoint.codes().code)
+            && self.is_tenant()
+        {
+            self.path_prefix = Profile::TENANT_API.into();
+            result = self.send_once(method, target, header, body);
+        }
+        let Some(why) = &self.admin_failure else { return result };
+        result.map_err(|mut error| {
+            let note = format!("\nthis request had no admin rights: {why}");
+            match error.get_mut().and_then(|inner| inner.downcast_mut::<ErrorResponse>()) {
+                Some(response) => response.message += &note,
+                None => error = io::Error::new(error.kind(), format!("{error}{note}")),
+            }
+            error
+        })
+    }
+
+    fn send_once(
         &mut self,
         method: Method,
         target: &str,
@@ -282,6 +370,7 @@ fn parse_url(url: &str) -> Result<((String, u16), String, bool), Refusal> {
 
 const NO_TENANT_API: &str = "the server does not offer the API to tenants; ask its operator to \
     enable proxy.tenant-api on all nodes";
+const NODE_HINT: &str = "check that the node is running";
 const URL_ARG: &str = "admin.url";
 const TOKEN_FILE_ARG: &str = "token-file";
 /// Maximum time to wait for a response. Longer than a node's own timeout for querying another node.

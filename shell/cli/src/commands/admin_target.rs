@@ -1,14 +1,19 @@
 //! Determines which admin port a command calls, and with which token (`spec/profiles.md`).
 
+use super::invite_format::Invite;
 use super::local_node::{self, LocalNode};
 use super::token::issue_token;
+use super::token_variable::{self, PROFILE_NAME, is_same_server};
 use clap::{Arg, ArgMatches};
 use pico_core::gossip::Key;
 use pico_core::internal::management::is_credential;
+use pico_io::auth::has_audience;
 use pico_io::auth::token::{self, ADMIN};
 use pico_io::config::{Profile, ProfileSelection, Refusal, has_server_file};
 use pico_io::log;
-use pico_io::transport::tls::ClientTls;
+use pico_io::parse::address::{format_host_port, split_url};
+use pico_io::parse::channel::Channel;
+use pico_io::transport::tls::{ClientTls, SuppliedTls};
 use serde_json::json;
 use std::env;
 use std::io;
@@ -20,6 +25,8 @@ pub(super) struct AdminTarget {
     pub(super) credentials: Credentials,
     /// The TLS settings that apply unless flags override them.
     pub(super) tls: ClientTls,
+    /// The CAs of an invite.
+    pub(super) supplied_tls: SuppliedTls,
     pub(super) source: UrlSource,
 }
 
@@ -29,8 +36,10 @@ pub(super) enum UrlSource {
     FlagOrDefault,
     /// The default, because the local configuration file is invalid.
     DefaultAfterInvalidConfig,
-    /// A profile or a configuration file, as this text describes it.
+    /// A configuration file, as this text describes it.
     Discovered(String),
+    /// The admin URL of the selected profile, which is attached.
+    AdminProfile(String, Box<Profile>),
     /// The default, because the selected profile, which is attached, has no admin URL.
     ProfileWithoutAdmin(String, Box<Profile>),
     /// The tenant API of the selected profile, which is attached.
@@ -75,6 +84,12 @@ impl AdminTarget {
         if let Some(url) = url {
             if is_explicit {
                 return Err(Refusal("--profile: conflicts with the admin URL; remove one".into()));
+            }
+            if named.is_none()
+                && !has_token
+                && let Some(target) = Self::of_variable(Some(url))
+            {
+                return Ok(target);
             }
             let target = named.map(|node| Self::of_node(&node, has_token)).transpose()?;
             return Ok(Self {
@@ -132,6 +147,12 @@ impl AdminTarget {
         {
             return Self::of_node(&node, false);
         }
+        if !is_explicit
+            && !has_token
+            && let Some(target) = Self::of_variable(None)
+        {
+            return Ok(target);
+        }
         let user = |(name, profile)| UrlSource::ProfileWithoutAdmin(name, Box::new(profile));
         Ok(Self { source: profile.map_or(default_source, user), ..Self::default() })
     }
@@ -143,6 +164,7 @@ impl AdminTarget {
         Ok(Self {
             url: node.local_url(ADMIN, node.server.admin),
             credentials: key.map_or(Credentials::None, Credentials::SigningKey),
+            supplied_tls: SuppliedTls::default(),
             tls: ClientTls {
                 root_cas: node.private_ca(),
                 server_name: node.domain(),
@@ -163,7 +185,8 @@ impl AdminTarget {
         Some(Self {
             credentials: profile.admin_token.clone().map_or(Credentials::None, credentials),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
-            source: UrlSource::Discovered(format!("profile {name} ({url})")),
+            supplied_tls: SuppliedTls::default(),
+            source: UrlSource::AdminProfile(name.into(), Box::new(profile.clone())),
             url,
         })
     }
@@ -177,8 +200,44 @@ impl AdminTarget {
             url: profile.tenant_api()?,
             credentials: Credentials::Tenant(token),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
+            supplied_tls: SuppliedTls::default(),
             source: UrlSource::TenantProfile(name.into(), Box::new(profile.clone())),
         })
+    }
+
+    /// Returns the tenant API that a profile with admin access can use instead of its admin port.
+    pub(super) fn self_service(&self) -> Option<Self> {
+        let UrlSource::AdminProfile(name, profile) = &self.source else { return None };
+        Some(Self { supplied_tls: self.supplied_tls.clone(), ..Self::of_tenant(name, profile)? })
+    }
+
+    /// Returns the API at which `PICO_TOKEN` is valid, or warns if there is none.
+    fn of_variable(url: Option<&str>) -> Option<Self> {
+        let invite = token_variable::read_or_warn(url)?;
+        let Some(target) = Self::of_invite(&invite, url) else {
+            token_variable::warn_unused("expected an admin token, or the scope read or manage");
+            return None;
+        };
+        Some(Self { supplied_tls: invite.supplied_tls(), ..target })
+    }
+
+    fn of_invite(Invite { profile, .. }: &Invite, url: Option<&str>) -> Option<Self> {
+        let tenant = || Self::of_tenant(PROFILE_NAME, profile);
+        let Some(url) = url else {
+            return Self::of_profile(PROFILE_NAME, profile).or_else(tenant);
+        };
+        if profile.admin_url.as_ref().is_some_and(|admin| is_same_server(admin, url)) {
+            let target = Self::of_profile(PROFILE_NAME, profile)?;
+            return Some(Self { source: UrlSource::FlagOrDefault, ..target });
+        }
+        let token = profile.token.clone()?;
+        // The claims of another issuer's token do not show where it is valid.
+        let is_for_tunnels = token::unverified_claims(&token).is_some_and(|claims| {
+            let has_port = |port: &&str| has_audience(&claims, &token::audience(port));
+            token::credential_scope(&claims) == "connect" && token::PORT_NAMES.iter().any(has_port)
+        });
+        let credentials = Credentials::Token(token);
+        (!is_for_tunnels).then(|| Self { url: url.into(), credentials, ..Self::default() })
     }
 }
 
@@ -193,7 +252,14 @@ impl Default for AdminTarget {
     fn default() -> Self {
         let url = "http://127.0.0.1:8003".into();
         let tls = ClientTls::default();
-        Self { url, credentials: Credentials::None, tls, source: UrlSource::FlagOrDefault }
+        let supplied_tls = SuppliedTls::default();
+        Self {
+            url,
+            credentials: Credentials::None,
+            tls,
+            supplied_tls,
+            source: UrlSource::FlagOrDefault,
+        }
     }
 }
 
@@ -201,13 +267,29 @@ impl Credentials {
     /// Returns what to do if the admin port requires another token, as a suffix for its error.
     pub(super) fn unauthorized_hint(&self) -> String {
         match self {
-            Self::None => "; pass an admin token with --token-file".into(),
+            Self::None => {
+                "; pass an admin token with --token-file, or in PICO_TOKEN with --url".into()
+            }
             Self::Profile { name, .. } => format!(
                 "; the admin token of profile {name} has expired or is no longer accepted; ask for \
                  a new invite from pico invite --admin, and run pico login"
             ),
             Self::Tenant(_) => "; to replace the token, run pico login with a new invite".into(),
             Self::Token(_) | Self::SigningKey(_) => String::new(),
+        }
+    }
+
+    /// Returns the token if it is a tenant's credential.
+    pub(super) fn credential(&self) -> Option<&str> {
+        match self {
+            Self::Token(token) | Self::Tenant(token) if is_credential(token.as_bytes()) => {
+                Some(token)
+            }
+            Self::None
+            | Self::Token(_)
+            | Self::Tenant(_)
+            | Self::Profile { .. }
+            | Self::SigningKey(_) => None,
         }
     }
 
@@ -229,6 +311,15 @@ impl Credentials {
             }
         }
     }
+}
+
+/// Explains how to reach the admin port of a profile, which usually listens only on loopback.
+pub(super) fn ssh_hint(profile: &Profile) -> Option<String> {
+    let ((host, port), ..) = split_url(profile.admin_url.as_ref()?, &["http"]).ok()?;
+    let ((server, _), ..) = split_url(&profile.url, &["http"]).ok()?;
+    let is_loopback = Channel::new(&host, false, false) == Channel::Protected;
+    let admin = format_host_port(&host, port);
+    is_loopback.then(|| format!("from another machine, first run: ssh -L {port}:{admin} {server}"))
 }
 
 /// Explains that the profile `name` cannot query the admin port.

@@ -6,13 +6,13 @@ use pico_core::auth::EndpointPattern;
 use pico_core::internal::agent::{AgentRun, credentials_digest, unix_socket_path};
 use pico_core::internal::history;
 use pico_core::routing::EndpointId;
+use pico_io::auth::names::{allowed_patterns, full_name};
 use pico_io::auth::token;
 use pico_io::config::{Agent, Folder};
 use pico_io::driver::process;
 use pico_io::parse::address::{format_host_port, parse_service};
 use pico_io::parse::file_name::expand_home;
 use pico_io::sys::clock::Clock;
-use serde_json::Value;
 use std::net::IpAddr;
 use std::{env, fs, io};
 
@@ -120,8 +120,7 @@ pub(super) fn service_key(protocol: &str, addr: &str) -> String {
     format!("{protocol} {}", format_host_port(&host, service.port))
 }
 
-/// Returns `name` if the token allows it. Otherwise inserts `name` into the token's first pattern,
-/// so that `shop` becomes `alice-shop`.
+/// Validates the value of `--name`, and returns its [full name](full_name).
 pub(super) fn resolve_requested(token: Option<&str>, name: &str) -> Result<String, String> {
     let is_label = |label: &str| {
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -135,14 +134,9 @@ pub(super) fn resolve_requested(token: Option<&str>, name: &str) -> Result<Strin
         let id = name.parse::<EndpointId>().ok().filter(|_| name.split('.').all(is_label));
         id.ok_or_else(|| invalid(name))
     };
-    let id = check(name)?;
+    let given = check(name)?;
+    let id = full_name(token, name).map_or(Ok(given), |full| check(&full))?;
     let patterns = allowed_patterns(token);
-    let id = match patterns.iter().find(|pattern| !pattern.is_single()) {
-        Some(first) if !patterns.iter().any(|pattern| pattern.fits(&id)) => {
-            check(&first.as_str().replace('*', name))?
-        }
-        Some(_) | None => id,
-    };
     // A wildcard certificate covers only one label, so a dot needs a token that asks for it.
     let has_dot = |pattern: &EndpointPattern| pattern.fits(&id) && pattern.as_str().contains('.');
     if name.contains('.') && !patterns.iter().any(has_dot) {
@@ -153,13 +147,6 @@ pub(super) fn resolve_requested(token: Option<&str>, name: &str) -> Result<Strin
         ));
     }
     Ok(id.to_string())
-}
-
-/// Returns the endpoint patterns in the `endpoints` claim of a token that Pico issued.
-pub(super) fn allowed_patterns(token: Option<&str>) -> Vec<EndpointPattern> {
-    let claims = token.and_then(token::unverified_claims).unwrap_or_default();
-    let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
-    listed.filter_map(|text| EndpointPattern::parse(text.as_str()?).ok()).collect()
 }
 
 /// Returns `count` pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A

@@ -13,7 +13,7 @@ use pico_io::parse::invite::{
     ADMIN_TOKEN_TAG, ADMIN_URL_TAG, DAMAGED_MESSAGE, Fields, PROXY_URL_TAG, PUBLIC_URL_TAG,
     ROOT_CA_TAG, TOKEN_TAG, URL_TAG, encode,
 };
-use pico_io::transport::tls::x509;
+use pico_io::transport::tls::{SuppliedTls, x509};
 
 /// Everything that a user needs to connect to a server.
 #[derive(Clone, PartialEq, Default)]
@@ -55,6 +55,13 @@ impl Invite {
     /// Returns the private CAs in PEM, if there are any.
     pub(super) fn root_cas_pem(&self) -> Option<String> {
         (!self.root_cas.is_empty()).then(|| to_pem(&self.root_cas))
+    }
+
+    /// Returns TLS settings that trust the private CAs.
+    pub(super) fn supplied_tls(&self) -> SuppliedTls {
+        let mut tls = SuppliedTls::default();
+        tls.add_cas(self.root_cas.clone());
+        tls
     }
 
     /// Checks that all URLs, tokens and certificates are well-formed, and so safe to print.

@@ -1,12 +1,12 @@
 //! `pico login`, `pico logout` and `pico profile`: manage the user's profiles.
 
 use super::confirmation::{self, confirmation_flag};
-use super::endpoint_name::allowed_patterns;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::table::Table;
-use super::{file_option, option, service};
+use super::{file_option, option, service, token_variable};
 use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::management::is_credential;
+use pico_io::auth::names::allowed_patterns;
 use pico_io::auth::{self, token};
 use pico_io::config::{PROFILE_NAME_MAX, Profile, ProfileSelection, Profiles, Refusal};
 use pico_io::log;
@@ -31,7 +31,7 @@ pub(super) fn commands() -> [Command; 3] {
         option(URL_ARG, "URL", "Log in without an invite: the URL at which agents connect")
             .value_parser(check_url)
             .conflicts_with(INVITE_ARG),
-        file_option(TOKEN_FILE_ARG, "File with the token for --url")
+        file_option(TOKEN_FILE_ARG, "File with the token for --url [default: PICO_TOKEN]")
             .requires(URL_ARG)
             .conflicts_with(INVITE_ARG),
         file_option(ROOT_CAS_ARG, "CA certificates to trust for this server"),
@@ -212,6 +212,12 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
     let words = matches.get_many::<String>(INVITE_ARG).unwrap_or_default();
     let words = words.cloned().collect::<Vec<_>>().join(" ");
     let mut invite = match matches.get_one::<String>(URL_ARG) {
+        Some(url)
+            if !matches.contains_id(TOKEN_FILE_ARG)
+                && let Some(invite) = token_variable::read_or_warn(Some(url)) =>
+        {
+            invite
+        }
         Some(url) => {
             let file = matches.get_one::<PathBuf>(TOKEN_FILE_ARG);
             let channel = Channel::of_url(url);

@@ -34,12 +34,14 @@ mod revoke;
 mod screen;
 mod server;
 mod service;
+mod short_name;
 mod status;
 mod sudo;
 mod table;
 mod tls;
 mod token;
 mod token_hint;
+mod token_variable;
 mod watch;
 
 use clap::builder::styling::Styles;

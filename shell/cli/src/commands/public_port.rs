@@ -185,11 +185,12 @@ impl Api {
             url: self.url.clone(),
             credentials: Credentials::Tenant(self.token.latest().unwrap_or_default()),
             tls: self.tls.clone(),
+            supplied_tls: self.supplied_tls.clone(),
             source: UrlSource::AgentServer,
         };
         let mut session =
             (self.connect)(target).map_err(|why| io::Error::other(why.to_string()))?;
-        session.connect_like_agent(self.proxy.clone(), self.supplied_tls.clone());
+        session.connect_like_agent(self.proxy.clone());
         Ok(session)
     }
 }

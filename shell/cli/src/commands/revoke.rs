@@ -3,7 +3,7 @@
 use super::admin::{self, Session};
 use super::confirmation::{self, confirmation_flag};
 use super::manage::requests::{parse, send_unconditional, warn};
-use super::option;
+use super::{option, short_name};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use http::Method;
@@ -323,8 +323,9 @@ pub(super) fn wait_for_next_second() {
 }
 
 pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let endpoint = percent_encode(&Target::from_matches("endpoint", matches)?[0].name);
+    let targets = Target::from_matches("endpoint", matches)?;
     let mut session = Session::open::<P>(matches)?;
+    let endpoint = percent_encode(&short_name::for_query(&mut session, &targets[0].name));
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
         if admin::error_code(&error) == Some(Reason::NotFound.codes().code) {
             io::Error::other(format!(

@@ -2,6 +2,7 @@
 
 use pico_core::internal::agent::REMOTE_AGENT_MESSAGE;
 use pico_core::internal::management::is_credential;
+use pico_io::auth::names::full_name;
 use pico_io::auth::token;
 use pico_io::config::{Agent, TokenOrigin};
 use pico_io::log;
@@ -64,7 +65,14 @@ impl PresentedToken {
                 None => ENDPOINT_NOT_ALLOWED_MESSAGE.into(),
             }
         });
+        if let Some(name) = full_name(Some(&token), endpoint).filter(|_| status == 403) {
+            return format!(": {why}; did you mean {name}?");
+        }
         match &self.file {
+            Some(file) if status == 403 => format!(
+                ": {why}; change the name, or write another token to {} (no restart needed)",
+                file.display()
+            ),
             Some(file) => {
                 format!(": {why}; write a valid token to {} (no restart needed)", file.display())
             }

@@ -7,6 +7,7 @@ mod digests;
 mod fetch;
 mod jwk;
 mod keys;
+pub mod names;
 pub(crate) mod passwords;
 mod policy;
 mod revocations;

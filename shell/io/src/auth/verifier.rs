@@ -10,6 +10,7 @@ use pico_core::host::{App, Event, Input, Io, Port, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::Principal;
 use pico_core::internal::history::Cause;
+use pico_core::internal::invite::TENANT_API_PREFIX;
 use pico_core::internal::management::is_credential;
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{ToControlPlane, ToVerifier};
@@ -236,7 +237,8 @@ fn token_for(port: Port, presented: &[u8]) -> Token {
         if port == Port::Proxy && fields.text(invite::ADMIN_TOKEN_TAG).is_some() {
             return None;
         }
-        let tag = if port == Port::Admin { invite::ADMIN_TOKEN_TAG } else { invite::TOKEN_TAG };
+        let is_admin = port == Port::Admin && !presented.starts_with(TENANT_API_PREFIX);
+        let tag = if is_admin { invite::ADMIN_TOKEN_TAG } else { invite::TOKEN_TAG };
         let credential =
             || fields.text(invite::TOKEN_TAG).filter(|token| is_credential(token.as_bytes()));
         Some(Token::new(fields.text(tag).or_else(credential)?.as_bytes()))

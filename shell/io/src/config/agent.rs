@@ -159,6 +159,7 @@ impl Agent {
             errors.add(format!("{file}: {LISTENERS_KEY}: expected at least one listener"));
         }
         report_ignored_restrictions(&layers, runnable, &mut errors);
+        agent.read_token_file(&mut errors);
         agent.add_listener_items(&layers, runnable, &mut errors);
         agent.given_http_keys.extend(tcp::given_http_keys(&layers));
         if runnable {
@@ -298,8 +299,7 @@ impl Agent {
         Some((self.tenant_api.clone()?, self.tls.clone(), self.proxy_url.clone()))
     }
 
-    /// Reads the token file and validates constraints that involve several keys.
-    fn validate(&mut self, errors: &mut ConfigErrors) {
+    fn read_token_file(&mut self, errors: &mut ConfigErrors) {
         if let Some(file) = &self.token_file {
             if self.options.token.is_some() {
                 errors.report(
@@ -312,6 +312,10 @@ impl Agent {
             self.set_configured_token(errors.ok_or_record(token));
             self.options.can_refresh_token = true;
         }
+    }
+
+    /// Validates constraints that involve several keys.
+    fn validate(&mut self, errors: &mut ConfigErrors) {
         self.select_server_transport(errors);
         if let Err(why) = self.channel().check(self.token_requires_tls) {
             errors.report("connect.url", why);

@@ -8,6 +8,7 @@ use super::listener_item::ListenerItem;
 use super::tls::{self, client_tls, set_file};
 use super::value::{parse_duration, parse_positive_duration};
 use super::{ConfigErrors, ProfileInUse, Refusal, SavedLogin, Setting, Warning};
+use crate::auth::names::full_name;
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_url};
 use crate::parse::channel::{Channel, Token};
@@ -44,6 +45,8 @@ pub struct Forward {
     pub token_file: Option<PathBuf>,
     /// Each endpoint with the local addresses to listen on.
     pub listeners: Vec<(EndpointId, Vec<SocketAddr>)>,
+    /// Whether an endpoint's name can be short. The libraries use names exactly as given.
+    pub accepts_short_names: bool,
     /// The transport to the server, unless it is plain TCP.
     pub(crate) dial_profile: Option<DialProfile>,
     pub(crate) proxy: ProxyChoice,
@@ -128,6 +131,7 @@ impl Forward {
             ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
         };
         Options {
+            full_name: self.full_name(&endpoint),
             endpoint,
             server: self.server.clone(),
             transport: if self.secure { PROFILE_TRANSPORT } else { Transport::Plain },
@@ -136,6 +140,12 @@ impl Forward {
             grace_period: self.grace_period,
             memory_budget: self.budget.clone(),
         }
+    }
+
+    /// Returns the name to try if the server refuses `endpoint`.
+    pub fn full_name(&self, endpoint: &EndpointId) -> Option<EndpointId> {
+        let token = self.token.as_deref().filter(|_| self.accepts_short_names);
+        parse_tcp_endpoint(&full_name(token, endpoint.as_str())?).ok()
     }
 
     /// Returns the server's address as messages show it.
@@ -214,6 +224,7 @@ impl Default for Forward {
             token_requires_tls: false,
             token_file: None,
             listeners: Vec::new(),
+            accepts_short_names: false,
             dial_profile: None,
             proxy: ProxyChoice::default(),
             warnings: Vec::new(),

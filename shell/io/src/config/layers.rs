@@ -69,8 +69,9 @@ impl Sources {
         Self { broken_lists: BrokenLists::CloseEndpoints, ..self }
     }
 
-    /// Adds the TLS settings of an embedding program.
-    pub(crate) fn with_tls(self, supplied_tls: SuppliedTls) -> Self {
+    /// Adds the TLS settings of an invite or an embedding program.
+    #[must_use]
+    pub fn with_tls(self, supplied_tls: SuppliedTls) -> Self {
         Self { supplied_tls, ..self }
     }
 

@@ -119,7 +119,7 @@ pub fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
             format!("; its agent is offline, unless you mean your own endpoint {name}")
         }
         Ok(ErrorBody { code, error }) if code == "forbidden" && !error.contains("not shared") => {
-            format!("; if you mean an endpoint of your own, use the name {name}")
+            format!("; if you mean your own endpoint {name}, check its agent")
         }
         Ok(_) | Err(_) => String::new(),
     }

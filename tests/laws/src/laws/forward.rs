@@ -74,6 +74,7 @@ pub fn accept_handshake(request: &[u8]) -> Option<Vec<u8>> {
 pub fn options() -> Options {
     Options {
         endpoint: "db".parse().expect("a valid ID"),
+        full_name: None,
         server: Server { host: "pico.example.com".into(), port: 80, prefix: "/base".into() },
         transport: Transport::Plain,
         proxy: None,

@@ -5,6 +5,7 @@
 mod ci;
 mod confirmation;
 mod doctor;
+mod everyday;
 mod init;
 mod install_script;
 mod invite;

@@ -1,6 +1,6 @@
 //! The command-line options of `pico bench http`.
 
-use crate::commands::{flag, option, tls};
+use crate::commands::{flag, option, tls, token_variable};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
@@ -51,8 +51,10 @@ impl Plan {
     pub(super) fn from_matches(matches: &ArgMatches) -> Result<Self, Refusal> {
         let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
         let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
+        let server = matches.get_one::<String>(SERVER_ARG).map(String::as_str);
+        let url = server.unwrap_or_else(|| word(URL_ARG));
         let ((host, port), target, secure) =
-            split_url(word(URL_ARG), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
+            split_url(url, &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
         let tls = tls::build_profile(matches, &host, secure, "URL", None)?;
         let target = if target.is_empty() { "/" } else { target }.to_owned();
         let body = parse_size(word(BODY_ARG)).map_err(flag_error(BODY_ARG))?;
@@ -72,6 +74,12 @@ impl Plan {
         let mut fields = Vec::new();
         for text in matches.get_many::<String>(HEADER_ARG).into_iter().flatten() {
             fields.push(parse_header(text).map_err(flag_error(HEADER_ARG))?);
+        }
+        // The positional URL can be any site, which must not receive the token.
+        if let Some(invite) = server.and_then(|url| token_variable::read_or_warn(Some(url)))
+            && let Some(token) = invite.profile.token
+        {
+            fields.push(("x-pico-authorization".into(), format!("Bearer {token}")));
         }
         let rate = matches.get_one::<String>(RATE_ARG).map(|text| parse_count(text, RATE_MAX));
         let rate = rate.transpose().map_err(flag_error(RATE_ARG))?;
@@ -171,6 +179,10 @@ pub(super) fn command() -> Command {
                 .help("URL to send requests to"),
         )
         .args([
+            option(SERVER_ARG, "URL", "Like URL, for a Pico server that needs PICO_TOKEN")
+                .long("url")
+                .conflicts_with(URL_ARG)
+                .hide_short_help(true),
             option(
                 ENDPOINT_ARG,
                 "NAME",
@@ -196,6 +208,7 @@ pub(super) fn command() -> Command {
 }
 
 const URL_ARG: &str = "url";
+const SERVER_ARG: &str = "server";
 const ENDPOINT_ARG: &str = "endpoint";
 const CONNECTIONS_ARG: &str = "connections";
 const STREAMS_ARG: &str = "streams";

@@ -17,7 +17,8 @@ pub(super) fn responds(cx: &mut Context) -> bool {
 /// Checks that no member has failed, and that the node is alone only if its seeds name no other.
 pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let Context { admin: Some(admin), target, resolver, .. } = cx else {
-        return Ok(Outcome::Skipped("the profile has no admin access".into()));
+        let why = cx.admin_failure.as_deref().unwrap_or("the profile has no admin access");
+        return Ok(Outcome::Skipped(why.into()));
     };
     let seeds = target.node().map_or(&[][..], |node| &node.server.node.seeds);
     let nodes = fetch_members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;

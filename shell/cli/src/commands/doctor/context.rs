@@ -23,6 +23,8 @@ pub(super) struct Context {
     pub(super) target: TargetServer,
     pub(super) resolver: Resolver,
     pub(super) admin: Option<Session>,
+    /// Why the admin port of a profile is unavailable.
+    pub(super) admin_failure: Option<String>,
     /// The tenant API, for a profile without admin access.
     tenant_api: Option<Session>,
     /// The names of the checks that have failed so far.
@@ -64,17 +66,23 @@ impl Context {
             api.tls.omits_alerts = true;
             Session::connect::<P>(api)
         };
-        let admin = target.admin_target()?.map(connect).transpose()?;
+        let mut admin = target.admin_target()?.map(connect).transpose()?;
+        // A user's machine usually cannot reach the admin port, which is no fault of the server.
+        let admin_failure =
+            admin.as_mut().filter(|_| target.node().is_none()).and_then(Session::probe);
+        admin.take_if(|_| admin_failure.is_some());
         let tenant_api = target.tenant_target().map(connect).transpose()?;
         let mut client = Client::new::<P>();
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
         client.tls.clone_from(&target.tls);
         client.tls.omits_alerts = true;
+        client.supplied_tls.clone_from(&target.supplied_tls);
         Ok(Self {
             target,
             resolver,
             admin,
+            admin_failure,
             tenant_api,
             failed_checks: Vec::new(),
             has_open_problems: false,

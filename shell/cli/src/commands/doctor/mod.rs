@@ -21,7 +21,8 @@ mod target;
 mod tunnel;
 mod web_server;
 
-use super::{local_node, option, tls};
+use super::invite_format::check_url;
+use super::{file_option, local_node, option, tls};
 use clap::{ArgMatches, Command};
 use context::Context;
 use dns::Resolver;
@@ -31,7 +32,7 @@ use pico_io::run::Failure;
 use pico_io::sys::platform::Platform;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use target::{CLIENT_CERT_ARGS, TargetServer};
+use target::{TLS_ARGS, TOKEN_FILE_ARG, TargetServer, URL_ARG};
 
 /// The result of a check that found no problem.
 enum Outcome {
@@ -108,9 +109,17 @@ pub(super) fn command() -> Command {
         .args([
             local_node::config_flag().conflicts_with(ProfileSelection::FLAG),
             ProfileSelection::argument(),
+            option(URL_ARG, "URL", "Check the server at which agents connect to this URL")
+                .value_parser(check_url)
+                .conflicts_with_all(["config", ProfileSelection::FLAG]),
+            file_option(
+                TOKEN_FILE_ARG,
+                "File with a token or invite to test [default: PICO_TOKEN]",
+            )
+            .conflicts_with_all(["config", ProfileSelection::FLAG]),
             option(DNS_SERVER_ARG, "IP[:PORT]", help).value_parser(parse_dns_server),
         ])
-        .args(tls::arguments().filter(|flag| CLIENT_CERT_ARGS.contains(&flag.get_id().as_str())))
+        .args(tls::arguments().filter(|flag| TLS_ARGS.contains(&flag.get_id().as_str())))
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
@@ -186,11 +195,12 @@ const WEB_SERVER: &str = "Web server";
 const DNS_SERVER_ARG: &str = "dns-server";
 
 const HELP: &str = "\
-Checks the node in pico.yaml if this machine has that file, and otherwise the server of the current
-profile. It prints each failure with its fix, and then exits with status 1. Only a run on
-another machine shows whether a firewall blocks the ports.
+Checks the server in --url or of the invite in PICO_TOKEN, or else the node in pico.yaml, or else
+the server of the current profile. It prints each failure with its fix, and then exits with status
+1. Only a run on another machine shows whether a firewall blocks the ports.
 
 Examples:
   pico doctor
   pico doctor --config /etc/pico/pico.yaml
+  pico doctor --url https://example.com --token-file agent.token
   pico doctor --profile work --dns-server 10.0.0.53";

@@ -1,16 +1,20 @@
 //! The server that `pico doctor` checks.
 
 use crate::commands::admin_target::AdminTarget;
+use crate::commands::invite_format::Invite;
 use crate::commands::local_node::LocalNode;
 use crate::commands::token::issue_token;
+use crate::commands::token_variable;
 use clap::ArgMatches;
 use pico_io::auth::token::audience;
 use pico_io::config::{Profile, ProfileSelection, Refusal};
 use pico_io::log;
 use pico_io::parse::config_error::ConfigError;
+use pico_io::parse::secret;
 use pico_io::run::Failure;
-use pico_io::transport::tls::ClientTls;
+use pico_io::transport::tls::{ClientTls, SuppliedTls};
 use serde_json::json;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// A server, seen from its own machine or through a user's profile.
@@ -20,6 +24,8 @@ pub(super) struct TargetServer {
     pub(super) source: TargetSource,
     /// The profile's CA, and the client certificate from the command line.
     pub(super) tls: ClientTls,
+    /// The CAs of an invite.
+    pub(super) supplied_tls: SuppliedTls,
 }
 
 /// Where the description of a [`TargetServer`] comes from.
@@ -27,6 +33,8 @@ pub(super) enum TargetSource {
     Node(Box<LocalNode>),
     /// The profile with this name.
     Profile(String),
+    /// A URL or an invite from the command line or the environment, with the source of the token.
+    Given(&'static str),
 }
 
 impl TargetServer {
@@ -36,6 +44,11 @@ impl TargetServer {
             return Self::of_node(node);
         }
         let selection = ProfileSelection::from_matches(matches);
+        if !matches!(selection, ProfileSelection::Flag(_))
+            && let Some(given) = Self::of_given_token(matches).map_err(Refusal)?
+        {
+            return Ok(given);
+        }
         let found = match selection {
             ProfileSelection::Current => LocalNode::discover(),
             ProfileSelection::Flag(_) | ProfileSelection::Variable(_) => Ok(None),
@@ -58,14 +71,38 @@ impl TargetServer {
                      machine cannot be used:\n{why}"
                 ));
             }
-            return Ok(Self {
-                profile,
-                source: TargetSource::Profile(name),
-                tls: ClientTls::default(),
-            });
+            return Ok(Self::new(profile, TargetSource::Profile(name)));
         }
         let found = found?.map_or_else(LocalNode::of_service, |node| Ok(Some(node)));
         Self::of_node(found?.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?)
+    }
+
+    fn new(profile: Profile, source: TargetSource) -> Self {
+        Self { profile, source, tls: ClientTls::default(), supplied_tls: SuppliedTls::default() }
+    }
+
+    /// Returns the server that `--url` or an invite names, without any token of a profile.
+    fn of_given_token(matches: &ArgMatches) -> Result<Option<Self>, String> {
+        let url = matches.get_one::<String>(URL_ARG).map(String::as_str);
+        let (invite, source) = if let Some(file) = matches.get_one::<PathBuf>(TOKEN_FILE_ARG) {
+            let text = secret::read_line_or_invite("--token-file", file)?;
+            let invite = token_variable::parse(&text, url);
+            (Some(invite.map_err(|why| format!("--token-file: {why}"))?), "--token-file")
+        } else if url.is_some() {
+            let invite = token_variable::read(url);
+            let name = token_variable::NAME;
+            (invite.map_err(|why| format!("{name}: {why}"))?, name)
+        } else {
+            (token_variable::read_or_warn(None), token_variable::NAME)
+        };
+        let without_token = |url: &str| Invite {
+            profile: Profile { url: url.into(), ..Profile::default() },
+            root_cas: Vec::new(),
+        };
+        Ok(invite.or_else(|| url.map(without_token)).map(|invite| Self {
+            supplied_tls: invite.supplied_tls(),
+            ..Self::new(invite.profile, TargetSource::Given(source))
+        }))
     }
 
     fn of_node(node: LocalNode) -> Result<Self, Failure> {
@@ -88,15 +125,17 @@ impl TargetServer {
         }
         profile.root_cas =
             node.private_ca().or_else(|| node.config_value("acme.root-cas").map(Into::into));
-        Ok(Self { profile, source: TargetSource::Node(Box::new(node)), tls: ClientTls::default() })
+        Ok(Self::new(profile, TargetSource::Node(Box::new(node))))
     }
 
-    /// Sets the TLS settings, and checks the files of the client certificate.
+    /// Sets the TLS settings, and checks the files that the flags name.
     pub(super) fn with_tls(mut self, matches: &ArgMatches) -> Result<Self, Refusal> {
         let file = |flag| matches.get_one::<String>(flag).filter(|path| !path.is_empty());
-        [self.tls.cert, self.tls.key] = CLIENT_CERT_ARGS.map(|flag| file(flag).map(Into::into));
-        self.tls.root_cas.clone_from(&self.profile.root_cas);
-        if self.tls.cert.is_some() || self.tls.key.is_some() {
+        let [cert, key, root_cas] = TLS_ARGS.map(|flag| file(flag).map(PathBuf::from));
+        let has_files = cert.is_some() || key.is_some() || root_cas.is_some();
+        self.profile.root_cas = root_cas.or(self.profile.root_cas);
+        self.tls = ClientTls { cert, key, root_cas: self.profile.root_cas.clone(), ..self.tls };
+        if has_files {
             self.tls.open().map_err(|all| Refusal(ConfigError::join(all, "--tls.", "\n")))?;
         }
         Ok(self)
@@ -108,13 +147,17 @@ impl TargetServer {
                 format!("{} (configured in {})", self.profile.url, node.config_path.display())
             }
             TargetSource::Profile(name) => format!("{} (profile {name})", self.profile.url),
+            TargetSource::Given(_) if self.profile.token.is_none() => {
+                format!("{} (without a token)", self.profile.url)
+            }
+            TargetSource::Given(source) => format!("{} (token from {source})", self.profile.url),
         }
     }
 
     pub(super) fn node(&self) -> Option<&LocalNode> {
         match &self.source {
             TargetSource::Node(node) => Some(node),
-            TargetSource::Profile(_) => None,
+            TargetSource::Profile(_) | TargetSource::Given(_) => None,
         }
     }
 
@@ -123,8 +166,12 @@ impl TargetServer {
         let mut target = match &self.source {
             TargetSource::Node(node) => Some(AdminTarget::of_node(node, false)?),
             TargetSource::Profile(name) => AdminTarget::of_profile(name, &self.profile),
+            TargetSource::Given(source) => {
+                AdminTarget::of_profile(&format!("from {source}"), &self.profile)
+            }
         };
-        if let Some(AdminTarget { tls, .. }) = &mut target {
+        if let Some(AdminTarget { tls, supplied_tls, .. }) = &mut target {
+            supplied_tls.clone_from(&self.supplied_tls);
             tls.cert.clone_from(&self.tls.cert);
             tls.key.clone_from(&self.tls.key);
         }
@@ -133,8 +180,16 @@ impl TargetServer {
 
     /// Returns the tenant API, if the profile has a credential that can use it.
     pub(super) fn tenant_target(&self) -> Option<AdminTarget> {
-        let TargetSource::Profile(name) = &self.source else { return None };
-        Some(AdminTarget { tls: self.tls.clone(), ..AdminTarget::of_tenant(name, &self.profile)? })
+        let name = match &self.source {
+            TargetSource::Node(_) => return None,
+            TargetSource::Profile(name) => name.as_str(),
+            TargetSource::Given(source) => source,
+        };
+        Some(AdminTarget {
+            tls: self.tls.clone(),
+            supplied_tls: self.supplied_tls.clone(),
+            ..AdminTarget::of_tenant(name, &self.profile)?
+        })
     }
 
     /// Returns the fix for a connection to `port` that broke without an explanation, as it does
@@ -169,7 +224,9 @@ impl TargetServer {
     pub(super) fn operator_fix(&self, fix: &str) -> String {
         match self.source {
             TargetSource::Node(_) => fix.to_owned(),
-            TargetSource::Profile(_) => format!("ask the operator to {fix}"),
+            TargetSource::Profile(_) | TargetSource::Given(_) => {
+                format!("ask the operator to {fix}")
+            }
         }
     }
 }
@@ -178,7 +235,9 @@ fn is_https(url: &&str) -> bool {
     url.starts_with("https://")
 }
 
-/// The flags for the client certificate and its key.
-pub(super) const CLIENT_CERT_ARGS: [&str; 2] = ["tls.cert", "tls.key"];
+/// The flags for the client certificate, its key and the server's CA.
+pub(super) const TLS_ARGS: [&str; 3] = ["tls.cert", "tls.key", "tls.root-cas"];
+pub(super) const URL_ARG: &str = "url";
+pub(super) const TOKEN_FILE_ARG: &str = "token-file";
 const NO_CONFIGURATION: &str = "found no pico.yaml here or in /etc/pico, and no profile; pass \
-    --config on a server, or run pico login";
+    --config on a server, pass --url, or run pico login";

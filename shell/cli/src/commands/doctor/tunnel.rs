@@ -2,11 +2,12 @@
 
 use super::context::Context;
 use super::requests::{NEEDS_MTLS, request_problem};
-use super::target::TargetServer;
+use super::target::{TargetServer, TargetSource};
 use super::web_server::{self, WebServer};
 use super::{Outcome, Problem};
 use crate::commands::demo::{Service, start_service};
 use crate::commands::endpoint_name;
+use crate::commands::login::describe_token;
 use crate::commands::token_hint::PresentedToken;
 use pico_core::agent::HostHeader;
 use pico_core::internal::history;
@@ -32,9 +33,10 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     if cx.lacks_client_certificate {
         return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
     }
-    let Some(endpoint) = cx.test_endpoint.clone() else {
-        return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
-    };
+    // Registering one of a token's fixed names would take requests from its service. The server
+    // verifies the token before it refuses another name.
+    let has_fixed_names = cx.test_endpoint.is_none();
+    let endpoint = cx.test_endpoint.clone().unwrap_or_else(|| REFUSED_ENDPOINT.into());
     let has_rules = cx
         .target
         .node()
@@ -48,6 +50,16 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
         cx.path_diagnostics().explain_request_failure(server)
     })?;
     let profile = &cx.target.profile;
+    if has_fixed_names {
+        return Ok(Outcome::Passed(format!(
+            "the server accepts the token; {}",
+            describe_token(profile)
+        )));
+    }
+    // A URL for agents alone does not show where clients connect.
+    if matches!(cx.target.source, TargetSource::Given(_)) && profile.public_url.is_none() {
+        return Ok(Outcome::Passed(format!("the server accepted a tunnel for {endpoint}")));
+    }
     let mut headers = Vec::new();
     headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
     let origin = cx.public_origin().clone();
@@ -136,6 +148,11 @@ impl TestTunnel {
         loop {
             let (why, status, cause) = match tunnel.log_events.recv_timeout(TIMEOUT) {
                 Ok(LogEvent::Online { .. }) => return Ok(tunnel),
+                Ok(LogEvent::Rejected { code, .. })
+                    if endpoint == REFUSED_ENDPOINT && code == "forbidden" =>
+                {
+                    return Ok(tunnel);
+                }
                 Ok(LogEvent::Rejected { status, code, .. }) => {
                     let cause = code.is_empty().then(find_cause).flatten();
                     (describe_rejection(status, &code, endpoint), status, cause)
@@ -151,6 +168,9 @@ impl TestTunnel {
             let fix = match (status, subject.node()) {
                 (401 | 403, Some(_)) => {
                     "restart the node, so that it uses this configuration".into()
+                }
+                (401 | 403, None) if matches!(subject.source, TargetSource::Given(_)) => {
+                    "pass a valid token in PICO_TOKEN or --token-file".into()
                 }
                 (401 | 403, None) => "ask the operator for a new invite, and run pico login".into(),
                 (426, _) => subject.operator_fix(FORWARD_UPGRADES_HINT),
@@ -193,7 +213,8 @@ impl TestTunnel {
         // The service responds with the Host header that it receives.
         let secret = endpoint_name::random(None)?;
         let (service_address, service) = start_service::<P, Service>("doctor-service")?;
-        let mut agent = Agent::load(Sources::from_values(keys), false)?.0;
+        let sources = Sources::from_values(keys).with_tls(subject.supplied_tls.clone());
+        let mut agent = Agent::load(sources, false)?.0;
         let (mut listener, _) = config::parse_listener(endpoint, &service_address.to_string())?;
         listener.host_header = HostHeader::Value(secret.clone());
         listener.public = true;
@@ -229,6 +250,8 @@ impl Drop for TestTunnel {
     }
 }
 
+/// The name that tests a token with only fixed names. Nodes recognize its prefix as a test.
+const REFUSED_ENDPOINT: &str = "doctor-test-token";
 const FORWARD_UPGRADES_HINT: &str = "make the web server or load balancer forward the Upgrade and \
     Connection headers over HTTP/1.1. nginx needs proxy_http_version 1.1, and proxy_set_header for \
     both headers";

@@ -5,7 +5,7 @@ mod stdio;
 
 pub(super) use ports::BoundPorts;
 
-use super::{endpoint_name, flag};
+use super::flag;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::routing::EndpointId;
 use pico_io::config::{
@@ -32,6 +32,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let mut config = Forward::load(FORWARD_KEYS.sources(matches))?.0;
+    config.accepts_short_names = true;
     if let Some(endpoint) = parse_endpoint(matches)?.filter(|_| matches.get_flag(STDIO_ARG)) {
         config.warnings.iter().for_each(Warning::print);
         if let Some(profile) = &config.login_profile {
@@ -66,12 +67,6 @@ pub(super) fn set_listeners(config: &mut Forward, matches: &ArgMatches) -> Resul
 fn parse_endpoint(matches: &ArgMatches) -> Result<Option<EndpointId>, Refusal> {
     let endpoint = matches.get_one::<String>(ENDPOINT_ARG).map(|name| parse_tcp_endpoint(name));
     endpoint.transpose().map_err(|why| Refusal(format!("ENDPOINT: {why}")))
-}
-
-/// Returns the name that `pico tcp --name ENDPOINT` registers for this user, if it differs.
-fn registered_name(config: &Forward, endpoint: &EndpointId) -> Option<String> {
-    let name = endpoint_name::resolve_requested(config.token.as_deref(), endpoint.as_str()).ok();
-    name.filter(|name| name != endpoint.as_str())
 }
 
 const ENDPOINT_ARG: &str = "endpoint";

@@ -5,7 +5,7 @@ use super::requests::{get, parse, send_unconditional, update, warn};
 use super::{api_command, arg_value, command_group, list_command, positional_arg};
 use crate::commands::admin::Session;
 use crate::commands::token::{parse_lifetime, parse_pattern};
-use crate::commands::{flag, option};
+use crate::commands::{flag, option, short_name};
 use clap::{ArgAction, ArgGroup, ArgMatches, Command};
 use http::Method;
 use pico_core::auth::EndpointPattern;
@@ -88,11 +88,13 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
 }
 
 fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let endpoints = matches.get_many::<EndpointPattern>("endpoint");
+    let endpoints = matches.get_many::<EndpointPattern>("endpoint").map(|all| {
+        all.map(|pattern| short_name::for_object(session, pattern.as_str())).collect::<Value>()
+    });
     let mut body = json!({
         "description": arg_value(matches, "description"),
         "scope": arg_value(matches, "scope"),
-        "endpoints": endpoints.map(|all| all.map(EndpointPattern::as_str).collect::<Value>()),
+        "endpoints": endpoints,
         "lifetime": matches.get_one::<Duration>("lifetime").map(Duration::as_secs),
     });
     if matches.get_flag("plain-names") {

@@ -5,7 +5,8 @@ use super::requests::{
     get, get_if_exists, parse, replace_if_match, send_unconditional, warn_if_unchanged,
 };
 use super::{
-    api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
+    api_command, arg_value, command_group, endpoint_arg, list_command, positional_arg,
+    tenant_filter_flag,
 };
 use crate::commands::admin::Session;
 use crate::commands::confirmation::confirmation_flag;
@@ -23,7 +24,7 @@ use std::io;
 
 pub(super) fn command() -> Command {
     let host = || positional_arg("host", "The domain, such as api.example.org or '*.example.org'");
-    let endpoint = positional_arg("endpoint", "Full name of the endpoint, such as acme-api");
+    let endpoint = positional_arg("endpoint", "Name of the endpoint, such as acme-api");
     let claimant = positional_arg("endpoint", "Remove only the domain or claim of this endpoint")
         .required(false);
     let take = flag("move", "Take the domain even if it serves another tenant");
@@ -88,7 +89,7 @@ fn remove(
     matches: &ArgMatches,
     session: &mut Session,
 ) -> Result<(), Failure> {
-    let Some(endpoint) = arg_value(matches, "endpoint") else {
+    let Some(endpoint) = &endpoint_arg(matches, session) else {
         let what = format!("the domain {host}");
         return output::delete_object(session, target, &what, matches);
     };
@@ -99,7 +100,7 @@ fn remove(
 }
 
 fn add(target: &str, matches: &ArgMatches, session: &mut Session) -> io::Result<Value> {
-    let endpoint = arg_value(matches, "endpoint").unwrap_or_default();
+    let endpoint = &endpoint_arg(matches, session).unwrap_or_default();
     let before = get_if_exists(session, target)?;
     let current: Option<Domain> = before.as_ref().map(parse).transpose()?;
     if let Some(held) =

@@ -15,7 +15,7 @@ mod tenant;
 mod usage;
 
 use super::admin::{self, Session};
-use super::{confirmation, flag, option};
+use super::{confirmation, flag, option, short_name};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::management::parse_tenant_name;
@@ -118,6 +118,11 @@ fn row_limit_flag() -> Arg {
 /// Returns the value of an argument, which the subcommand need not define.
 pub(super) fn arg_value<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
     matches.try_get_one::<String>(id).ok().flatten().map(String::as_str)
+}
+
+/// Returns the full name of the endpoint in the argument `endpoint`.
+fn endpoint_arg(matches: &ArgMatches, session: &mut Session) -> Option<String> {
+    Some(short_name::for_object(session, arg_value(matches, "endpoint")?))
 }
 
 /// Returns the values of a repeatable flag.

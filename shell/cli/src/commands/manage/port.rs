@@ -3,7 +3,7 @@
 use super::output::{self, Row};
 use super::requests::{get, send_unconditional};
 use super::{
-    api_command, arg_value, command_group, list_command, positional_arg, tenant_filter_flag,
+    api_command, command_group, endpoint_arg, list_command, positional_arg, tenant_filter_flag,
 };
 use crate::commands::admin::Session;
 use crate::commands::confirmation::confirmation_flag;
@@ -18,7 +18,7 @@ use serde_json::json;
 pub(super) fn command() -> Command {
     let port = || positional_arg(NUMBER_ARG, "The port number").value_parser(parse_port_number);
     let add = [
-        positional_arg("endpoint", "Full name of the endpoint, such as acme-db"),
+        positional_arg("endpoint", "Name of the endpoint, such as acme-db"),
         port().required(false).help("The port number [default: chosen by the server]"),
         flag("tcp", "Open the port for TCP, which is the default without --udp"),
         flag("udp", "Open the port for UDP"),
@@ -56,7 +56,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
                 ["tcp", "udp"].into_iter().filter(|flag| matches.get_flag(flag)).collect();
             let has_default_protocol = named.is_empty();
             let body = json!({
-                "endpoint": arg_value(matches, "endpoint"),
+                "endpoint": endpoint_arg(matches, session),
                 "protocols": (!has_default_protocol).then_some(named),
                 "port": given,
                 "force": matches.get_flag("force"),

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::commands::admin::Session;
 use crate::commands::confirmation::{self, confirmation_flag};
-use crate::commands::{flag, option, password};
+use crate::commands::{flag, option, password, short_name};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys, clean, clean_user};
@@ -74,7 +74,8 @@ fn key_names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let name = &clean(arg_value(matches, "endpoint").unwrap_or_default());
+    let name = clean(arg_value(matches, "endpoint").unwrap_or_default());
+    let name = &short_name::for_object(session, &name);
     match verb {
         "set" => set(name, matches, session),
         "list" => output::print_list::<Rule>(session, "/rules", &["tenant"], matches),

@@ -272,7 +272,7 @@ fn agent_requirements(
 /// the token can be replaced after the installation.
 fn warn_about_uncovered_endpoints(agent: &Agent) {
     let Some(presented) = agent.token() else { return };
-    let patterns = endpoint_name::allowed_patterns(Some(presented));
+    let patterns = pico_io::auth::names::allowed_patterns(Some(presented));
     // Only the server can determine what a token without a list of endpoints allows.
     if patterns.is_empty() {
         return;

@@ -160,7 +160,9 @@ pub(in crate::commands) fn services_using_profile(
 /// pinned the result.
 pub(in crate::commands) fn services_deriving_endpoints(profile: &str) -> Vec<(String, bool)> {
     filter_map_installed(|service, record| {
-        (record.derives_endpoint() && record.flag_value(ProfileSelection::FLAG)? == profile)
+        let may_have_short_names = record.arguments.iter().take(2).eq(["agent", "start"]);
+        ((record.derives_endpoint() || may_have_short_names)
+            && record.flag_value(ProfileSelection::FLAG)? == profile)
             .then(|| (service.name.clone(), record.has_pinned_endpoint))
     })
 }

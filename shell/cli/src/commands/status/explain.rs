@@ -9,6 +9,7 @@ use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::api::traffic::{Hop, Request, Requests};
+use pico_io::auth::names::full_name;
 use pico_io::config::Refusal;
 use pico_io::log;
 use pico_io::log::units::format_latency;
@@ -41,8 +42,12 @@ pub(in crate::commands) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), 
     let found: Envelope<Requests> = view::parse_response(&json)?;
     let requests = found.fields.requests;
     // A host name or an endpoint ID has the same form as a request ID.
-    if requests.is_empty() && audience::explain(session, id, matches.get_flag("json")).is_ok() {
-        return Ok(());
+    if requests.is_empty() {
+        let full = full_name(session.user_token.as_deref(), id);
+        let mut names = [id].into_iter().chain(full.as_deref());
+        if names.any(|name| audience::explain(session, name, matches.get_flag("json")).is_ok()) {
+            return Ok(());
+        }
     }
     let warning = missing::warning(&found.missing);
     if matches.get_flag("json") {

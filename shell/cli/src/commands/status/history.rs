@@ -2,7 +2,7 @@
 
 use super::units::format_omitted_count;
 use super::view::parse_response;
-use super::{PAGE_ROWS_MAX, missing};
+use super::{PAGE_ROWS_MAX, missing, similar_names};
 use crate::commands::admin::Session;
 use crate::commands::table::Table;
 use crate::commands::{flag, option};
@@ -86,10 +86,13 @@ pub(super) fn add_offline_args(command: Command) -> Command {
 
 impl Query {
     /// Parses the arguments of the subcommand `name`. Returns `None` if it is not about the history.
-    pub(super) fn new(name: &str, matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
+    pub(super) fn new(
+        name: &str,
+        endpoint: Option<&String>,
+        matches: &ArgMatches,
+    ) -> Result<Option<Self>, Refusal> {
         let text = |name: &str| matches.try_get_one::<String>(name).ok().flatten();
         let is_set = |name: &str| matches!(matches.try_get_one::<bool>(name), Ok(Some(true)));
-        let endpoint = text("endpoint");
         let (view, mut target) = match (name, endpoint) {
             ("history", Some(id)) => (View::Endpoint, format!("/status/history/{id}?")),
             ("history", None) => (View::Unattributed, "/status/history?".into()),
@@ -139,11 +142,18 @@ impl Query {
                 |endpoint: &mut Endpoint| &mut endpoint.page,
                 endpoint_table,
             ),
-            View::Unattributed => {
-                self.fetch_and_format(session, width, |page| page, unattributed_table)
+            View::Unattributed => self.fetch_and_format(
+                session,
+                width,
+                |page| page,
+                |page, _| unattributed_table(page),
+            ),
+            View::Offline => {
+                self.fetch_and_format(session, width, |page| page, |page, _| offline_table(page))
             }
-            View::Offline => self.fetch_and_format(session, width, |page| page, offline_table),
-            View::Agents => self.fetch_and_format(session, width, |page| page, agents_table),
+            View::Agents => {
+                self.fetch_and_format(session, width, |page| page, |page, _| agents_table(page))
+            }
         }
     }
 
@@ -159,7 +169,7 @@ impl Query {
         session: &mut Session,
         width: Option<usize>,
         page: fn(&mut T) -> &mut Page<I>,
-        describe: fn(&T) -> (Table, Vec<String>),
+        describe: fn(&T, &mut Session) -> (Table, Vec<String>),
     ) -> io::Result<String> {
         let mut items = Vec::new();
         let mut after = String::new();
@@ -174,7 +184,7 @@ impl Query {
             };
             after = format!("&after={}", utf8_percent_encode(next, NON_ALPHANUMERIC));
         };
-        let (table, mut notes) = describe(&found.fields);
+        let (table, mut notes) = describe(&found.fields, session);
         let Page { total, next, items, .. } = page(&mut found.fields);
         if next.is_some() {
             notes
@@ -189,7 +199,7 @@ impl Query {
     }
 }
 
-fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
+fn endpoint_table(found: &Endpoint, session: &mut Session) -> (Table, Vec<String>) {
     let heads = &["TIME", "EVENT", "NODE", "AGENT", "ADDRESS", "VERSION", "SUBJECT", "DETAILS"];
     let spare = &["VERSION", "SUBJECT", "AGENT", "ADDRESS", "NODE"];
     let mut table = Table::new(heads).with_optional_columns(spare).with_prose_column();
@@ -204,9 +214,9 @@ fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
         );
     }
     if state == "unknown" {
-        let note =
-            format!("{endpoint} has no history; check the name, and see pico status history");
-        return (table, vec![note]);
+        let hint = similar_names::hint(session, endpoint);
+        let hint = hint.as_deref().unwrap_or("check the name, and see pico status history");
+        return (table, vec![format!("no endpoint named {endpoint} has a history; {hint}")]);
     }
     let share = found.availability.map(|share| (share * 10_000.0).floor() / 100.0);
     let start = format_time(found.timeline.first().map_or(0, |segment| segment.from_ms));

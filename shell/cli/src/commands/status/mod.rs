@@ -8,14 +8,15 @@ pub(super) mod explain;
 mod history;
 mod missing;
 pub(super) mod problems;
+mod similar_names;
 mod summary;
 mod traffic;
 mod units;
 mod view;
 
 use super::admin::{self, Session};
-use super::manage::audit;
-use super::{flag, option};
+use super::manage::{arg_value, audit};
+use super::{flag, option, short_name};
 use crate::commands::table::terminal_width;
 use clap::{Arg, ArgMatches, Command};
 use endpoint_access::EndpointAccess;
@@ -98,23 +99,28 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else {
         return summary::run::<P>(matches);
     };
-    let open = || Session::open::<P>(matches);
+    let mut session = Session::open::<P>(matches)?;
     if name == "audit" {
-        return print_or_watch(open()?, matches, |session| audit::fetch(matches, session));
+        return print_or_watch(session, matches, |session| audit::fetch(matches, session));
     }
+    // With `--offline`, the argument is a text to search for.
+    let is_search = matches!(matches.try_get_one("offline"), Ok(Some(true)));
+    let endpoint = arg_value(matches, "endpoint").map(|given| {
+        if is_search { given.into() } else { short_name::for_query(&mut session, given) }
+    });
     if let "top" | "failures" | "clients" = name {
-        let query = traffic::Query::new(Some(name), matches)?;
-        return print_or_watch(open()?, matches, |session| {
+        let query = traffic::Query::new(Some(name), endpoint, matches)?;
+        return print_or_watch(session, matches, |session| {
             Ok(query.fetch(session, terminal_width())?)
         });
     }
-    if let Some(query) = history::Query::new(name, matches)? {
-        return print_or_watch(open()?, matches, |session| {
+    if let Some(query) = history::Query::new(name, endpoint.as_ref(), matches)? {
+        return print_or_watch(session, matches, |session| {
             Ok(query.fetch(session, terminal_width())?)
         });
     }
-    let query = build_query(name, matches)?;
-    print_or_watch(open()?, matches, |session| query.fetch(session, terminal_width()))
+    let query = build_query(name, endpoint, matches)?;
+    print_or_watch(session, matches, |session| query.fetch(session, terminal_width()))
 }
 
 /// Prints the text that `fetch` returns: once, or repeatedly with `--watch`.
@@ -140,7 +146,11 @@ fn print_or_watch(
     Ok(())
 }
 
-fn build_query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
+fn build_query(
+    name: &str,
+    endpoint: Option<String>,
+    matches: &ArgMatches,
+) -> Result<Query, Refusal> {
     let text = |name: &str| matches.try_get_one::<String>(name).ok().flatten().cloned();
     let limit = row_limit(matches)?;
     let node = text("node");
@@ -151,7 +161,7 @@ fn build_query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
     }
     let mut path = name.to_owned();
     let mut limit = Some(limit).filter(|_| name != "gossip");
-    if let Some(endpoint) = text("endpoint") {
+    if let Some(endpoint) = endpoint {
         if endpoint.is_empty() || !endpoint.bytes().all(is_name_byte) {
             return Err(Refusal(format!("expected an endpoint ID, not {endpoint:?}")));
         }
@@ -187,10 +197,11 @@ impl Query {
             let answer = session.get(&self.request_target(limit, after));
             answer.map_err(|error| match self.path.strip_prefix("endpoints/") {
                 Some(endpoint) if error.kind() == io::ErrorKind::NotFound => {
-                    let why = format!(
-                        "endpoint {endpoint} has no connected agent; check the name and the agent"
-                    );
-                    io::Error::other(format!("{why} (not_found)"))
+                    let hint = similar_names::hint(session, endpoint);
+                    let hint = hint.as_deref().unwrap_or("check the name and the agent");
+                    io::Error::other(format!(
+                        "endpoint {endpoint} has no connected agent; {hint} (not_found)"
+                    ))
                 }
                 Some(_) | None => error,
             })

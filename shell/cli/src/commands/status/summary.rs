@@ -23,11 +23,12 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         }
         UrlSource::TenantProfile(name, profile) => Some((name.clone(), profile.clone())),
         UrlSource::AgentServer
+        | UrlSource::AdminProfile(..)
         | UrlSource::FlagOrDefault
         | UrlSource::DefaultAfterInvalidConfig
         | UrlSource::Discovered(_) => None,
     };
-    let overview = traffic::Query::new(None, matches)?;
+    let overview = traffic::Query::new(None, None, matches)?;
     let mut session = Session::open_target::<P>(matches, target)?;
     if let Some((name, profile)) = login {
         match session.get("/whoami") {

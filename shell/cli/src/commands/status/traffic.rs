@@ -71,9 +71,12 @@ pub(super) fn add_failures_args(command: Command) -> Command {
 
 impl Query {
     /// Builds the query for a subcommand, or for plain `pico status`.
-    pub(super) fn new(subcommand: Option<&str>, matches: &ArgMatches) -> Result<Self, Refusal> {
+    pub(super) fn new(
+        subcommand: Option<&str>,
+        endpoint: Option<String>,
+        matches: &ArgMatches,
+    ) -> Result<Self, Refusal> {
         let given = |name: &str| matches.try_get_one::<String>(name).ok().flatten().cloned();
-        let endpoint = given("endpoint");
         if let Some(id) =
             endpoint.as_ref().filter(|id| id.is_empty() || !id.bytes().all(is_name_byte))
         {

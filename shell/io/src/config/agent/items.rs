@@ -6,6 +6,7 @@ use super::listener_keys::{ListenerKey, ListenerKind, Scope, Section};
 use super::public_ports::{self, PortRequest};
 use super::routes::is_route_key;
 use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, parse_endpoint_id, tcp};
+use crate::auth::names::full_name;
 use crate::config::ConfigErrors;
 use crate::config::document::{Entry, is_access_restriction};
 use crate::config::layers::Layers;
@@ -108,7 +109,7 @@ impl ItemReader<'_> {
     fn add_http(&mut self, item: &ListenerItem) -> Option<ListenerSettings> {
         let mut settings = self.read_keys(item, ListenerKind::Http);
         let [endpoint, addr] = item.require_endpoint_and_addr(self.errors)?;
-        let id = item.parse_value(endpoint, self.errors, parse_endpoint_id);
+        let id = self.read_endpoint(item, endpoint, parse_endpoint_id);
         let service = item.parse_value(addr, self.errors, |text| {
             parse_service(text).map_err(|why| Folder::add_path_hint(text, why))
         });
@@ -139,7 +140,7 @@ impl ItemReader<'_> {
         let mut settings = self.read_keys(item, ListenerKind::Folder);
         let folder = item.parse_value(addr, self.errors, Folder::parse);
         let endpoint = item.require("endpoint", self.errors)?;
-        let id = item.parse_value(endpoint, self.errors, parse_endpoint_id)?;
+        let id = self.read_endpoint(item, endpoint, parse_endpoint_id)?;
         let mut folder = folder?;
         folder.site.spa = settings.spa;
         self.errors.ok_or_record(settings.access.apply_listener_overrides(item));
@@ -158,7 +159,7 @@ impl ItemReader<'_> {
     fn add_raw(&mut self, item: &ListenerItem, kind: ListenerKind) -> Option<ListenerSettings> {
         let mut settings = self.read_keys(item, kind);
         let [endpoint, addr] = item.require_endpoint_and_addr(self.errors)?;
-        let id = item.parse_value(endpoint, self.errors, tcp::parse_tcp_endpoint);
+        let id = self.read_endpoint(item, endpoint, tcp::parse_tcp_endpoint);
         let is_udp = kind == ListenerKind::Udp;
         let parse = if is_udp { tcp::parse_udp_service } else { tcp::parse_tcp_service };
         let service = item.parse_value(addr, self.errors, parse);
@@ -185,6 +186,20 @@ impl ItemReader<'_> {
         }
         self.check_duplicate(item, &listener.endpoint, &listener.service, kind);
         added.is_ok().then_some(settings)
+    }
+
+    /// Parses an endpoint's name, which can be short.
+    fn read_endpoint(
+        &mut self,
+        item: &ListenerItem,
+        entry: &Entry,
+        parse: fn(&str) -> Result<EndpointId, String>,
+    ) -> Option<EndpointId> {
+        let token = self.agent.token();
+        item.parse_value(entry, self.errors, |text| {
+            let given = parse(text)?;
+            full_name(token, text).map_or(Ok(given), |full| parse(&full))
+        })
     }
 
     /// Reports the keys that a listener of this kind cannot have, and returns the defaults with

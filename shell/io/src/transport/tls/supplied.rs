@@ -23,7 +23,7 @@ pub struct SuppliedTls {
 
 impl SuppliedTls {
     /// Trusts these DER certificates.
-    pub(crate) fn add_cas(&mut self, cas: Vec<Vec<u8>>) {
+    pub fn add_cas(&mut self, cas: Vec<Vec<u8>>) {
         self.cas.extend(cas.into_iter().map(CertificateDer::from));
     }
 
