@@ -484,7 +484,7 @@
   file: core/src/agent/tunnels/introduction.rs
   find: "protection < Protection::Password"
   replace: "protection < Protection::Password && false"
-  killed-by: { tests: [agent::standby] }
+  killed-by: { tests: [agent::displacement] }
 - name: empty-node-counts-as-established
   file: core/src/node/control_plane/bootstrap.rs
   find: "self.stage == BootstrapStage::Established"

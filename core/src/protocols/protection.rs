@@ -107,7 +107,7 @@ impl Declaration {
 pub(crate) struct SharingTerms {
     /// Identifies the agent's machine, if the user has not chosen the endpoint's name.
     pub(crate) machine: Option<u64>,
-    /// Whether the tunnel must stay on standby once a protected agent has displaced it.
+    /// Whether the tunnel must stay outranked once a protected agent has displaced it.
     pub(crate) is_displacement_final: bool,
     /// Identifies a protected agent that yields to a newer agent of its machine.
     pub(crate) run: Option<AgentRun>,
@@ -242,8 +242,8 @@ pub struct AccessReport {
     /// Whether the node knows that another agent has registered the endpoint.
     pub shared: bool,
     /// Whether the tunnel gets no calls, because it yields to another agent.
-    pub standby: bool,
-    /// Whether the cause of the standby is that another machine serves the generated name.
+    pub outranked: bool,
+    /// Whether the tunnel is outranked because another machine serves the generated name.
     pub name_in_use: bool,
     /// The other nodes that hold tunnels for the endpoint, unless `shared` is set.
     pub nodes: Vec<InstanceId>,
@@ -263,7 +263,7 @@ impl AccessReport {
         let [restrictions, more] = Restriction::to_bits(&self.restrictions).to_le_bytes();
         let flags = more
             | u8::from(self.shared)
-            | u8::from(self.standby) << 1
+            | u8::from(self.outranked) << 1
             | u8::from(self.name_in_use) << 5;
         let nodes = self.nodes.iter().flat_map(|instance| instance.0.to_be_bytes());
         [restrictions, flags].into_iter().chain(nodes).collect()
@@ -275,7 +275,7 @@ impl AccessReport {
         Some(Self {
             restrictions: Restriction::from_bits(u16::from_le_bytes([*bits, *flags])).collect(),
             shared: flags & 1 != 0,
-            standby: flags & 2 != 0,
+            outranked: flags & 2 != 0,
             name_in_use: flags & (1 << 5) != 0,
             nodes: nodes.iter().map(|bytes| InstanceId(u64::from_be_bytes(*bytes))).collect(),
         })

@@ -43,8 +43,8 @@ pub struct Advertisement {
     pub(crate) distance: AgentDistance,
     /// The widest declaration of the agents (`spec/precedence.md`).
     pub(crate) declaration: Option<Declaration>,
-    /// The strongest protection of a node's agents, or `Unspecified` if the node only has agents on
-    /// standby (`spec/precedence.md`). Precedence determines it, so a single tunnel has none.
+    /// The strongest protection of a node's agents, or `Unspecified` if the node only has outranked
+    /// agents (`spec/precedence.md`). Precedence determines it, so a single tunnel has none.
     pub(crate) protection: Option<Protection>,
     /// Whether a private agent admits other users. Only the reports of access depend on this.
     pub(crate) has_colleagues: bool,
@@ -164,7 +164,7 @@ impl Advertisement {
     }
 
     /// Returns whether a node's tunnels can take the calls of the tunnel with this `state`. They
-    /// cannot if that tunnel would put them on standby, or would admit clients that they do not.
+    /// cannot if that tunnel would put them outranked, or would admit clients that they do not.
     pub(crate) fn can_replace(self, state: &TunnelState) -> bool {
         self.responsive_of(1) > 0
             && !self.is_moving

@@ -92,7 +92,7 @@ impl RouteChange {
 pub(crate) struct Route<'a> {
     pub(crate) upstreams: &'a [Upstream],
     /// The advertisements that differ from the default, sorted by target. A target need not be an
-    /// upstream: it can also be a shortcut, or be on standby.
+    /// upstream: it can also be a shortcut, or be outranked.
     pub(crate) advertisements: &'a [(Target, Advertisement)],
 }
 

@@ -74,7 +74,7 @@ pub struct Shape {
     /// ports. Without TLS, ACME and a load balancer, they also send it to the proxy port.
     pub proxy_protocol: bool,
     /// Whether the first agent of each TCP endpoint is private, which puts the endpoint's other
-    /// agents on standby. This has no effect without tokens.
+    /// outranked agents. This has no effect without tokens.
     pub private: bool,
     /// Whether the nodes have small tables of UDP flows, which players and crowds fill. This needs
     /// `init`.

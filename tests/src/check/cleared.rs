@@ -80,7 +80,7 @@ fn still_holds(run: &Run, entry: &Entry<'_>) -> bool {
         "port_contested" => shape.public_ports || shape.init,
         // These follow from the current clocks and rules alone.
         "clock_skew" | "blocked" => true,
-        // Only the first agent of a private endpoint is private, so its replicas are on standby.
+        // Only the first agent of a private endpoint is private, so its replicas are outranked.
         "open_standby" if has_private_agent(run, entry.name) => true,
         // These describe the settings and agents that the users of sites have chosen.
         "offline" | "access_differs" | "open_standby" | "rule_overridden" | "rule_gap"

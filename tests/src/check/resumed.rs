@@ -53,7 +53,7 @@ fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Op
         run.forwarders[&connection.client.id].outcome().and_then(|outcome| outcome.failure.clone());
     let is_replaced = run.instances.of(Role::Agent).count() > shape.agents
         && failure == Some(Failure::NotResumed(Box::new(Failure::AgentReplaced)));
-    let is_on_standby =
+    let is_outranked =
         shape.is_private(service.at % shape.endpoints) && !shape.is_private(service.at);
     let has_node = run.instances.alive().any(|node| shape.takes_agents(node.member));
     let is_too_long = |fault: &Disruption| {
@@ -72,7 +72,7 @@ fn excuse(run: &Run, connection: &FinishedConnection<'_>, service: Member) -> Op
             .find(|fault| is_fatal(fault) || is_too_long(fault))
             .map(|fault| fault.excuse))
         .or(disruptions::wrong_date(run, began, ended))
-        .or(Excuse::Unserved.when(is_stopping || is_replaced || is_on_standby || !has_node))
+        .or(Excuse::Unserved.when(is_stopping || is_replaced || is_outranked || !has_node))
         .or_else(|| connection.path.destination.outage(run, began..ended).refusal_by_quota())
         .or(Excuse::NoSeed.when(!gossipers::is_one_cluster(run)))
 }

@@ -22,7 +22,7 @@ impl Destination {
     /// Returns the destination of the load's endpoint with this index.
     pub(super) fn of_load(run: &Run, index: usize) -> Self {
         let shape = &run.case.shape;
-        // The other agents of a private endpoint are on standby.
+        // The other agents of a private endpoint are outranked.
         let end = if shape.is_private(index) { index + 1 } else { shape.agents };
         let replicas = (index..end).step_by(shape.endpoints).collect();
         Self { endpoint: run.work.endpoints[index].clone(), replicas }

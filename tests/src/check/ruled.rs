@@ -51,7 +51,7 @@ fn check_private(run: &Run) -> Result<(), String> {
         let decided = connection.client.decided;
         let path = Path { decided, ended: decided, ..connection.path };
         if run.verdicts.is_violation(service.at != owner, path.excuse(run, None)) {
-            return Err(format!("TCP connection {id} reached an agent that must be on standby"));
+            return Err(format!("TCP connection {id} reached an agent that must be outranked"));
         }
     }
     Ok(())

@@ -321,7 +321,7 @@ fn access_report(words: &str) -> AccessReport {
             "token" => report.restrictions.push(Restriction::Token),
             "networks" => report.restrictions.push(Restriction::Networks),
             "shared" => report.shared = true,
-            "standby" => report.standby = true,
+            "standby" => report.outranked = true,
             instance => report.nodes.push(InstanceId(instance.parse().unwrap())),
         }
     }
@@ -329,7 +329,7 @@ fn access_report(words: &str) -> AccessReport {
 }
 
 fn show_access(report: &AccessReport) -> String {
-    let flags = [report.shared.then_some("shared"), report.standby.then_some("standby")];
+    let flags = [report.shared.then_some("shared"), report.outranked.then_some("standby")];
     let names = report.restrictions.iter().map(|it| it.name()).chain(flags.into_iter().flatten());
     let words = names.map(String::from).chain(report.nodes.iter().map(|it| it.0.to_string()));
     format!("access {}", words.collect::<Vec<_>>().join(" "))

@@ -39,7 +39,7 @@ const SLOW: [&str; 33] = [
     "second-handshake-of-a-forwarder.yaml",
     "session-behind-a-leaving-node.yaml",
     "slept-through-a-death.yaml",
-    "standby-agent-ends-its-grace-period.yaml",
+    "outranked-agent-ends-its-grace-period.yaml",
     "upload-after-both-services-were-down.yaml",
     "upload-through-a-small-tcp-window.yaml",
 ];

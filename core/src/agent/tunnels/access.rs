@@ -23,7 +23,7 @@ pub(super) struct AccessView {
     protected_paths: Vec<String>,
     pub(super) declaration: Option<Declaration>,
     colleagues: Colleagues,
-    /// Since when no node has reported that the listener is on standby.
+    /// Since when no node has reported that the listener is outranked.
     pub(super) active_since: Option<Instant>,
     tunnels: Vec<TunnelAccess>,
     /// The nodes of closed tunnels, which gossip may still list.
@@ -186,20 +186,20 @@ impl AccessView {
         };
         let is_shared =
             |report: &&AccessReport| report.shared || is_alone && !report.nodes.iter().all(is_own);
-        let shared = reports.iter().any(|report| report.standby || is_shared(report));
+        let shared = reports.iter().any(|report| report.outranked || is_shared(report));
         // An older node keeps sending calls.
-        let standby = self.is_displaced
+        let outranked = self.is_displaced
             || tunnels.clone().all(|tunnel| {
-                tunnel.report.as_ref().map_or(tunnel.sends_reports, |report| report.standby)
+                tunnel.report.as_ref().map_or(tunnel.sends_reports, |report| report.outranked)
             });
         let access = ListenerAccess {
             restrictions,
             complete,
             shared,
-            standby,
-            takes_over: standby
+            outranked,
+            takes_over: outranked
                 && !self.is_displaced
-                && reports.iter().any(|report| report.standby),
+                && reports.iter().any(|report| report.outranked),
             protects_all_paths,
             public_paths: if protects_all_paths { Vec::new() } else { self.public_paths.clone() },
             protected_paths: self.protected_paths.clone(),

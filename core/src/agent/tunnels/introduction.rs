@@ -1,7 +1,7 @@
 //! What the agent declares about itself and a listener in each handshake (`spec/precedence.md`).
 
+use super::displacement::Role;
 use super::redundancy::RegistrationGroup;
-use super::standby::Role;
 use crate::agent::options::Options;
 use crate::basics::time::Instant;
 use crate::cluster::history::AgentReport;

@@ -4,6 +4,7 @@ mod access;
 mod attempts;
 mod backoff;
 mod dials;
+mod displacement;
 mod extra_tunnel;
 mod groups;
 mod introduction;
@@ -13,7 +14,6 @@ mod redundancy;
 mod refusals;
 mod registration;
 mod replacement;
-mod standby;
 
 use super::dns_cache::{NameId, Waiter};
 use super::io::{Io, Timer};

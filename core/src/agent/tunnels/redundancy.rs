@@ -9,9 +9,9 @@
 use super::RegistrationId;
 use super::access::AccessView;
 use super::backoff::ListenerAvailability;
+use super::displacement::Role;
 use super::outage::CurrentOutage;
 use super::registration::{Registration, Stage};
-use super::standby::Role;
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::options::TcpOptions;

@@ -85,7 +85,7 @@ pub struct ListenerAccess {
     /// Whether another agent has registered the same endpoint.
     pub shared: bool,
     /// Whether the listener gets no calls, because another agent requires credentials.
-    pub standby: bool,
+    pub outranked: bool,
     /// Whether the agent or the server protects every path, whatever the other one exempts.
     pub protects_all_paths: bool,
     /// The paths that the agent exempts from its protection, unless the server protects all paths.
@@ -95,7 +95,7 @@ pub struct ListenerAccess {
     /// The users whom a private TCP listener admits beside its own. The server admits them only if
     /// `restrictions` has [`Restriction::Login`].
     pub colleagues: Vec<String>,
-    /// Whether the listener is on standby, and gets the calls once the other agent disconnects.
+    /// Whether the listener is outranked, and gets the calls once the other agent disconnects.
     pub takes_over: bool,
 }
 

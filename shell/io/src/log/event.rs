@@ -265,9 +265,9 @@ pub fn event(event: &LogEvent) {
             }
         }
         LogEvent::AccessChanged { endpoint, service, access } => {
-            if access.standby {
+            if access.outranked {
                 let hint = "a protected agent, or another machine, serves the endpoint";
-                warn!(target: TUNNEL, %endpoint, service, hint, "listener on standby");
+                warn!(target: TUNNEL, %endpoint, service, hint, "listener outranked");
             } else if access.shared
                 && access.restrictions.iter().any(|restriction| restriction.is_credential())
             {

@@ -239,7 +239,7 @@ fn undeclared_replica_gets_no_calls_that_it_would_refuse() {
 }
 
 #[test]
-fn agent_on_standby_announces_that_it_takes_over() {
+fn outranked_agent_announces_that_it_takes_over() {
     let site = &mut Deployment::new(1);
     site.start(listener("acme-a", "password"));
     let second = site.start(listener("acme-a", ""));
@@ -363,7 +363,7 @@ fn public_agent_without_access_reports_is_displaced_too() {
 }
 
 #[test]
-fn agent_that_starts_on_standby_takes_over_only_once() {
+fn agent_that_starts_outranked_takes_over_only_once() {
     let site = &mut Deployment::new(1);
     let first = site.start(listener("acme-a", "password"));
     site.start(listener("acme-a", "public"));

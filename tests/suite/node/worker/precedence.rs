@@ -26,7 +26,7 @@ fn gets_requests(rig: &mut Rig, agent: &mut Agent) -> bool {
 }
 
 #[test]
-fn an_agent_is_on_standby_only_while_a_better_protected_agent_serves() {
+fn an_agent_is_outranked_only_while_a_better_protected_agent_serves() {
     for (weak, strong, yields) in [
         ("yield", "exclusive", true),
         ("yield", "password", true),
@@ -71,7 +71,7 @@ fn precedence_applies_across_nodes_to_ids_of_any_length() {
         let mut cluster = Cluster::with_clocks(&[0, 0], |_| {});
         let id = "a".repeat(length);
         let target = format!("/pico/v1/listener/{id}");
-        // The open agent starts on standby, so that it is not displaced.
+        // The open agent starts outranked, so that it is not displaced.
         let mut agents = [(1, "password"), (0, "yield")].map(|(node, protection)| {
             cluster.pass(SECOND);
             let header = Some(("X-Pico-Protection", protection));
@@ -111,7 +111,7 @@ fn each_agent_of_a_fleet_receives_only_the_reports_that_have_changed() {
     };
     let report = |rig: &mut Rig, agent: &mut Agent| {
         agent.pump(rig);
-        agent.tunnel.take_access().map(|it| (it.shared, it.standby))
+        agent.tunnel.take_access().map(|it| (it.shared, it.outranked))
     };
     let mut fleet = [1, 2, 3, 4].map(|instance| join(&mut rig, instance, "password"));
     for agent in &mut fleet {
@@ -133,7 +133,7 @@ fn reporting(rig: &mut Rig, protection: &str, header: (&str, &str)) -> Agent {
 }
 
 #[test]
-fn displaced_tunnel_stays_on_standby_unless_it_started_there() {
+fn displaced_tunnel_stays_outranked_unless_it_started_so() {
     let mut rig = Rig::new(2);
     let mut forgotten = reporting(&mut rig, "yield", ("X-Pico-Standby", "final"));
     let protected = online(&mut rig, 0, "exclusive");
@@ -181,8 +181,8 @@ fn filter_displaces_only_an_agent_that_states_no_restrictions() {
                 other.pump(&mut cluster.nodes[node]);
             }
             let case = (filter, other_protection, other_filter, node);
-            assert_eq!(first.tunnel.take_access().unwrap().standby, yields, "{case:?}");
-            assert!(!other.tunnel.take_access().unwrap().standby, "{case:?}");
+            assert_eq!(first.tunnel.take_access().unwrap().outranked, yields, "{case:?}");
+            assert!(!other.tunnel.take_access().unwrap().outranked, "{case:?}");
         }
     }
 }
@@ -206,11 +206,11 @@ fn newer_run_displaces_only_an_agent_of_its_machine_with_other_credentials() {
             let mut old = early.unwrap_or_else(|| run(&mut cluster.nodes[0], [1, 5, 1, 1]));
             cluster.pass(SECOND * 2);
             new.pump(&mut cluster.nodes[node]);
-            assert!(!new.tunnel.take_access().unwrap().standby, "{newer:?}");
+            assert!(!new.tunnel.take_access().unwrap().outranked, "{newer:?}");
             cluster.nodes[node].lose(new.at);
             cluster.pass(SECOND * 2);
             old.pump(&mut cluster.nodes[0]);
-            assert_eq!(old.tunnel.take_access().unwrap().standby, displaces, "{newer:?}");
+            assert_eq!(old.tunnel.take_access().unwrap().outranked, displaces, "{newer:?}");
             cluster.nodes[0].ask(0, GET);
             old.pump(&mut cluster.nodes[0]);
             assert_eq!(old.called.is_empty(), displaces, "{newer:?}");
@@ -254,7 +254,7 @@ fn open_agent_does_not_inherit_a_generated_name_from_a_protected_machine() {
         woken.pump(&mut rig);
         let access = woken.tunnel.take_access().unwrap();
         assert!(!access.name_in_use);
-        assert_eq!(access.standby, !takes_over, "{protection}");
+        assert_eq!(access.outranked, !takes_over, "{protection}");
         assert_eq!(gets_requests(&mut rig, &mut woken), takes_over, "{protection}");
     }
 }

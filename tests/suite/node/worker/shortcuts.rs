@@ -458,7 +458,7 @@ fn operator_disconnect_closes_a_draining_shortcut() {
 }
 
 #[test]
-fn a_shortcut_is_on_standby_unless_its_agent_has_a_password() {
+fn a_shortcut_is_outranked_unless_its_agent_has_a_password() {
     for protection in ["yield", "password"] {
         let (mut c, _) = cluster();
         let mut open = |headers: &[(&str, &str)]| {

@@ -22,14 +22,14 @@ pub(in crate::node) trait AgentProtection {
     /// Iterates over the endpoints for which a local agent has stated anything.
     fn declared_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
-    /// Iterates over the endpoints for which this node advertises credentials or a standby.
+    /// Iterates over the endpoints for which this node advertises credentials or outranked agents.
     fn advertised_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
-    /// Iterates over the endpoints that have a local tunnel on standby because it is less protected.
-    fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
+    /// Iterates over the endpoints that have a local tunnel outranked because it is less protected.
+    fn outranked_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
-    /// Iterates over the endpoints that have an undeclared tunnel on standby beside a declared one.
-    fn undeclared_standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
+    /// Iterates over the endpoints that have an undeclared tunnel that a declared one outranks.
+    fn outranked_undeclared_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 }
 
 impl<'a> EffectiveAccess<'a> {
@@ -99,8 +99,10 @@ impl<'a> EffectiveAccess<'a> {
     }
 
     /// Iterates over the endpoints that an agent without credentials is waiting to serve.
-    pub(in crate::node) fn endpoints_with_open_standby(self) -> impl Iterator<Item = &'a RouteKey> {
-        self.agents.standby_keys()
+    pub(in crate::node) fn endpoints_with_outranked_agent(
+        self,
+    ) -> impl Iterator<Item = &'a RouteKey> {
+        self.agents.outranked_keys()
     }
 
     /// Iterates over the endpoints for which a local agent that gets calls has restrictions.

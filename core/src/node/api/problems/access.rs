@@ -20,8 +20,9 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Replicas {
     /// The encoded routing keys that agents with and without credentials serve together.
     open: BTreeSet<String>,
-    /// The encoded routing keys for which an agent without credentials is on standby.
-    standby: BTreeSet<String>,
+    /// The encoded routing keys for which an agent without credentials is outranked.
+    #[serde(rename = "standby")]
+    outranked: BTreeSet<String>,
     /// The encoded routing keys for which an undeclared agent gets no calls beside a declared one.
     undeclared: BTreeSet<String>,
     agents: AgentAccess,
@@ -38,16 +39,16 @@ impl Replicas {
                 .filter_map(encode)
                 .take(KEYS_MAX)
                 .collect(),
-            standby: node
+            outranked: node
                 .access()
-                .endpoints_with_open_standby()
+                .endpoints_with_outranked_agent()
                 .filter_map(encode)
                 .take(KEYS_MAX)
                 .collect(),
             undeclared: node
                 .access()
                 .agents
-                .undeclared_standby_keys()
+                .outranked_undeclared_keys()
                 .filter_map(encode)
                 .take(KEYS_MAX)
                 .collect(),
@@ -58,7 +59,7 @@ impl Replicas {
     pub(super) fn add(&mut self, other: Self) {
         for (own, more) in [
             (&mut self.open, other.open),
-            (&mut self.standby, other.standby),
+            (&mut self.outranked, other.outranked),
             (&mut self.undeclared, other.undeclared),
         ] {
             let capacity = KEYS_MAX.saturating_sub(own.len());
@@ -93,7 +94,7 @@ pub(super) fn check_replicas(list: &mut List, node: &NodeView<'_>, replicas: &Re
 
     let message = "a less restricted agent takes over if the protected agent disconnects";
     let problem = Problem::new(Kind::OpenStandby, message).with_hint(REPLICA_HINT);
-    add_endpoints(list, &problem, replicas.standby.iter().filter_map(|key| key.parse().ok()));
+    add_endpoints(list, &problem, replicas.outranked.iter().filter_map(|key| key.parse().ok()));
 }
 
 /// Adds the online endpoints with an address that nobody can reach, and the public agents that only

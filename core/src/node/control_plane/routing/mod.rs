@@ -90,7 +90,7 @@ pub(super) enum Action {
     },
     /// A local tunnel of this endpoint is about to leave the routes.
     TunnelClosed(RouteKey),
-    /// This endpoint has lost its last upstream, for a reason other than a standby.
+    /// This endpoint has lost its last upstream, which was not merely outranked.
     LastUpstreamLost(RouteKey),
     /// This tunnel has responded or closed.
     SuspicionCleared(WorkerId, ConnId),
@@ -196,8 +196,8 @@ impl Routing {
     }
 
     /// Applies a batch of changes to other nodes' directories, and only then decides precedence.
-    /// Part of a batch can describe an agent that never existed, and even a brief standby would
-    /// displace other agents for good.
+    /// Part of a batch can describe an agent that never existed, and outranking other agents even
+    /// briefly would displace them for good.
     pub(super) fn on_peer_entries(
         &mut self,
         cx: &Context<'_>,
@@ -391,7 +391,7 @@ impl Routing {
 
     fn apply_remote_change(&mut self, now: Instant, change: &RouteChange) {
         let RouteChange { ref key, target, weight } = *change;
-        self.precedence.end_standby(key, target);
+        self.precedence.clear_outranked(key, target);
         self.suspicions.suspect_substitutes(self.table.routes(), key, &mut self.actions);
         let mut known = self.table.routes().upstreams(key).iter();
         if weight.is_some_and(|new| !known.any(|old| old.place == target && old.weight >= new)) {
@@ -475,7 +475,7 @@ impl Routing {
             is_online: keys.iter().any(|key| !routes.upstreams(key).is_empty()),
         });
         self.health.forget_failure(key, target);
-        if weight.is_none() && !self.precedence.is_standby(key, target) {
+        if weight.is_none() && !self.precedence.is_outranked(key, target) {
             self.health.forget(key, target);
             if self.table.routes().upstreams(key).is_empty() {
                 self.actions.push_back(Action::LastUpstreamLost(key.clone()));
@@ -491,8 +491,8 @@ impl Routing {
         }
     }
 
-    /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
-    /// so they never see a new target that has to yield.
+    /// Removes an endpoint's outranked targets from the routes, or restores them. Workers receive
+    /// the routes only afterward, so they never see a new target that has to yield.
     fn review_precedence(&mut self, cx: &Context<'_>, key: &RouteKey) {
         let needs_declaration = if key.protocol == Protocol::Http {
             cx.config.requires_grant(cx.snapshot.rules.of(&key.id).as_ref())
@@ -642,7 +642,7 @@ mod tests {
     }
 
     #[test]
-    fn open_agent_is_on_standby_while_a_protected_agent_serves() {
+    fn open_agent_is_outranked_while_a_protected_agent_serves() {
         let mut node = Node::new();
         let protected = node.connect(Protection::Password);
         let open = node.connect(Protection::Yield);
@@ -658,9 +658,9 @@ mod tests {
         let protected = node.connect(Protection::Password);
         node.receive(&[("shop", 1)]);
         assert_eq!(node.upstreams(), [protected]);
-        assert_eq!(node.routing.standby_keys().count(), 0);
+        assert_eq!(node.routing.outranked_keys().count(), 0);
         node.connect(Protection::Yield);
-        assert_eq!(node.routing.standby_keys().count(), 1);
+        assert_eq!(node.routing.outranked_keys().count(), 1);
     }
 
     fn all_orders<T: Copy>([a, b, c]: [T; 3]) -> [[T; 3]; 6] {

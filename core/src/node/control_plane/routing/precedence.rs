@@ -15,19 +15,19 @@ use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
 use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, Target, TunnelState};
 
-/// The protection of the cluster's agents, and the targets that are on standby as a result.
+/// The protection of the cluster's agents, and the targets that are outranked as a result.
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
-    /// The local tunnels, including shortcuts and those on standby.
+    /// The local tunnels, including shortcuts and the outranked ones.
     tunnels: BTreeMap<Target, Tunnel>,
     /// The routing keys with a local upstream that has [access terms](Self::terms).
     declared_keys: BTreeSet<RouteKey>,
     /// The protection that this node advertises for each endpoint.
     own_protection: BTreeMap<RouteKey, Protection>,
-    standby: BTreeMap<RouteKey, BTreeMap<Target, (RouteRole, StandbyCause)>>,
-    /// The local tunnels that stay on standby until they close.
+    outranked: BTreeMap<RouteKey, BTreeMap<Target, (RouteRole, OutrankCause)>>,
+    /// The local tunnels that stay outranked until they close.
     displaced: BTreeSet<Target>,
-    /// The local tunnels that have started on standby, and are therefore never displaced.
+    /// The local tunnels that have started outranked, and are therefore never displaced.
     fallbacks: BTreeSet<Target>,
     pub(super) generated_names: GeneratedNames,
     pub(super) newest_runs: NewestRuns,
@@ -54,7 +54,7 @@ enum RouteRole {
 
 /// Why a target is kept out of the routes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum StandbyCause {
+enum OutrankCause {
     /// Another machine holds the generated name.
     NameInUse,
     /// Another agent is better protected, or has been.
@@ -78,9 +78,9 @@ pub(super) struct Review {
 #[derive(Debug)]
 pub(super) enum Change {
     Advertise(DirectoryEntry),
-    /// Remove an upstream from the routes for its standby, or restore it.
+    /// Remove an outranked upstream from the routes, or restore it.
     Upstream(RouteChange),
-    /// Remove a shortcut for its standby, or restore it with the node that it bypasses.
+    /// Remove an outranked shortcut, or restore it with the node that it bypasses.
     Shortcut(Target, Option<InstanceId>),
 }
 
@@ -104,7 +104,7 @@ impl Precedence {
     /// Handles the addition or removal of an upstream before it is applied to `routes`. Returns
     /// whether the upstream is a [replica](Self::is_replica), for which no review is necessary.
     pub(super) fn on_upstream_changed(&mut self, change: &RouteChange, routes: &Routes) -> bool {
-        self.end_standby(&change.key, change.target);
+        self.clear_outranked(&change.key, change.target);
         let is_replica = self.is_replica(&change.key, change.target, routes);
         if change.weight.is_none() {
             self.remove_tunnel(change.target);
@@ -113,11 +113,11 @@ impl Precedence {
     }
 
     pub(super) fn on_shortcut_closed(&mut self, key: &RouteKey, target: Target) {
-        self.end_standby(key, target);
+        self.clear_outranked(key, target);
         self.remove_tunnel(target);
     }
 
-    /// Decides which of an endpoint's targets move to or from standby. With `needs_declaration`,
+    /// Decides which of an endpoint's targets are outranked. With `needs_declaration`,
     /// some calls have no grant that lets an undeclared agent serve them.
     pub(super) fn review(
         &mut self,
@@ -139,7 +139,7 @@ impl Precedence {
         let best = levels.max().unwrap_or_default();
         let causes: Vec<_> = targets
             .iter()
-            .map(|(target, _)| self.decide_standby(routes, key, *target, best))
+            .map(|(target, _)| self.decide_rank(routes, key, *target, best))
             .collect();
         let has_declared_agent = targets.iter().zip(&causes).any(|((target, _), cause)| {
             cause.is_none() && self.agents_behind(routes, key, *target).is_declared(key.protocol)
@@ -151,8 +151,8 @@ impl Precedence {
                 && !target.is_remote()
                 && !matches!(agents, Agents::Protected | Agents::Shared)
                 && !agents.is_declared(key.protocol);
-            let cause = cause.or(is_refused.then_some(StandbyCause::Undeclared));
-            changes.extend(self.set_standby(key, target, role, cause));
+            let cause = cause.or(is_refused.then_some(OutrankCause::Undeclared));
+            changes.extend(self.set_outranked(key, target, role, cause));
         }
         self.update_own_protection(routes, key, &upstreams, best);
         if !upstreams.iter().any(|target| self.terms(*target).is_some()) {
@@ -179,12 +179,12 @@ impl Precedence {
             let of_agent = restrictions.get(&self.agents_behind(routes, key, target));
             report.restrictions = of_agent.cloned().unwrap_or_default();
             // An agent that is reported as undeclared needs a flag, and is not displaced.
-            let cause = self.standby_cause(key, target);
-            report.standby = cause.is_some_and(|cause| cause != StandbyCause::Undeclared);
+            let cause = self.outrank_cause(key, target);
+            report.outranked = cause.is_some_and(|cause| cause != OutrankCause::Undeclared);
             report.name_in_use = self.is_name_in_use(key, target);
             let has_other_clients =
                 report.has(Restriction::Local) || key.protocol != Protocol::Http;
-            if cause == Some(StandbyCause::Undeclared) && has_other_clients {
+            if cause == Some(OutrankCause::Undeclared) && has_other_clients {
                 // Not even the clients of a trial server or of `pico forward` reach this agent.
                 report.restrictions = vec![Restriction::Blocked, Restriction::Undeclared];
             }
@@ -240,37 +240,37 @@ impl Precedence {
         self.own_protection.get(key).copied()
     }
 
-    pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
-        self.standby_cause(key, target).is_some()
+    pub(super) fn is_outranked(&self, key: &RouteKey, target: Target) -> bool {
+        self.outrank_cause(key, target).is_some()
     }
 
-    fn standby_cause(&self, key: &RouteKey, target: Target) -> Option<StandbyCause> {
-        self.standby.get(key)?.get(&target).map(|(_, cause)| *cause)
+    fn outrank_cause(&self, key: &RouteKey, target: Target) -> Option<OutrankCause> {
+        self.outranked.get(key)?.get(&target).map(|(_, cause)| *cause)
     }
 
-    /// Iterates over the endpoints with a local tunnel that is on standby for this cause. Another
+    /// Iterates over the endpoints with a local tunnel that is outranked for this cause. Another
     /// node does not count, because its route can arrive before its protection.
-    fn keys_on_standby(&self, wanted: StandbyCause) -> impl Iterator<Item = &RouteKey> {
-        let entries = self.standby.iter().filter(move |(_, targets)| {
+    fn keys_outranked_by(&self, wanted: OutrankCause) -> impl Iterator<Item = &RouteKey> {
+        let entries = self.outranked.iter().filter(move |(_, targets)| {
             targets.iter().any(|(target, (_, cause))| !target.is_remote() && *cause == wanted)
         });
         entries.map(|(key, _)| key)
     }
 
-    /// Records why a target is on standby, if it is. Returns the resulting change of the routes.
-    fn set_standby(
+    /// Records why a target is outranked, if it is. Returns the resulting change of the routes.
+    fn set_outranked(
         &mut self,
         key: &RouteKey,
         target: Target,
         role: RouteRole,
-        cause: Option<StandbyCause>,
+        cause: Option<OutrankCause>,
     ) -> Option<Change> {
-        let was_serving = !self.is_standby(key, target);
+        let was_serving = !self.is_outranked(key, target);
         match cause {
             Some(cause) => {
-                self.standby.entry(key.clone()).or_default().insert(target, (role, cause));
+                self.outranked.entry(key.clone()).or_default().insert(target, (role, cause));
             }
-            None => self.end_standby(key, target),
+            None => self.clear_outranked(key, target),
         }
         let serves = cause.is_none();
         if serves == was_serving {
@@ -294,7 +294,7 @@ impl Precedence {
     ) {
         let entry = |target: &Target| {
             let protection = self.protection(routes, key, *target);
-            // A tunnel on standby has no route, but other nodes must not conclude that it is gone.
+            // An outranked tunnel has no route, but other nodes must not conclude that it is gone.
             if protection.yields_to(best) {
                 return Some(Protection::Unspecified);
             }
@@ -305,11 +305,11 @@ impl Precedence {
         self.own_protection.insert_or_remove(key.clone(), protection);
     }
 
-    pub(super) fn end_standby(&mut self, key: &RouteKey, target: Target) {
-        if let Some(all) = self.standby.get_mut(key) {
+    pub(super) fn clear_outranked(&mut self, key: &RouteKey, target: Target) {
+        if let Some(all) = self.outranked.get_mut(key) {
             all.remove(&target);
             if all.is_empty() {
-                self.standby.remove(key);
+                self.outranked.remove(key);
             }
         }
     }
@@ -340,39 +340,39 @@ impl Precedence {
     }
 
     /// Decides whether a target yields, given the `best` protection of its endpoint.
-    fn decide_standby(
+    fn decide_rank(
         &mut self,
         routes: &Routes,
         key: &RouteKey,
         target: Target,
         best: Protection,
-    ) -> Option<StandbyCause> {
+    ) -> Option<OutrankCause> {
         if self.is_name_in_use(key, target) {
             // This is no deliberate fallback: an agent that starts with its name in use exits.
             if self.terms(target).is_some_and(|state| state.protection.yields_to(best)) {
                 self.displace(target);
             }
-            return Some(StandbyCause::NameInUse);
+            return Some(OutrankCause::NameInUse);
         }
         if let Some(run) = self.run(target)
             && (self.displaced.contains(&target) || self.newest_runs.is_superseded(key, run))
         {
             self.displaced.insert(target);
-            return Some(StandbyCause::Superseded);
+            return Some(OutrankCause::Superseded);
         }
         let yields = self.protection(routes, key, target).yields_to(best);
         if yields && let Some(tunnel) = self.tunnels.get(&target) {
-            // A tunnel that starts on standby is a deliberate fallback. For any other, the node
+            // A tunnel that starts outranked is a deliberate fallback. For any other, the node
             // remembers the displacement, because a suspended agent would react too late.
             if tunnel.report.is_none() {
                 self.fallbacks.insert(target);
             }
             self.displace(target);
         }
-        (yields || self.displaced.contains(&target)).then_some(StandbyCause::LessProtected)
+        (yields || self.displaced.contains(&target)).then_some(OutrankCause::LessProtected)
     }
 
-    /// Keeps a tunnel that yields on standby until it closes, unless it is a fallback. A grant must
+    /// Keeps an outranked tunnel unused until it closes, unless it is a fallback. A grant must
     /// not come back when a protected agent stops, whatever the agent has stated.
     fn displace(&mut self, target: Target) {
         if self.terms(target).is_some() && !self.fallbacks.contains(&target) {
@@ -419,10 +419,14 @@ impl Precedence {
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
     }
 
-    /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
+    /// Returns all targets of an endpoint: the outranked ones, followed by those in the routes.
     fn targets(&self, key: &RouteKey, routes: &Routes) -> Vec<(Target, RouteRole)> {
-        let standby =
-            self.standby.get(key).into_iter().flatten().map(|(target, (role, _))| (*target, *role));
+        let outranked = self
+            .outranked
+            .get(key)
+            .into_iter()
+            .flatten()
+            .map(|(target, (role, _))| (*target, *role));
         let upstreams = routes
             .upstreams(key)
             .iter()
@@ -431,7 +435,7 @@ impl Precedence {
             .substitutes(key)
             .iter()
             .map(|(target, holder)| (*target, RouteRole::Shortcut(*holder)));
-        standby.chain(upstreams).chain(shortcuts).collect()
+        outranked.chain(upstreams).chain(shortcuts).collect()
     }
 
     /// Returns the part of a report that describes the other agents of an endpoint.
@@ -442,7 +446,7 @@ impl Precedence {
         upstreams: &[Target],
     ) -> AccessReport {
         let mut nodes = BTreeSet::new();
-        // A node whose tunnels are on standby is no upstream, but advertises a protection.
+        // A node whose tunnels are outranked is no upstream, but advertises a protection.
         for (target, advertisement) in routes.route(key).advertisements {
             if let Target::Node(instance) = target
                 && advertisement.protection.is_some()
@@ -488,11 +492,11 @@ impl AgentProtection for Routing {
         Box::new(entries.map(|(key, _)| key))
     }
 
-    fn standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        Box::new(self.precedence.keys_on_standby(StandbyCause::LessProtected))
+    fn outranked_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
+        Box::new(self.precedence.keys_outranked_by(OutrankCause::LessProtected))
     }
 
-    fn undeclared_standby_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
-        Box::new(self.precedence.keys_on_standby(StandbyCause::Undeclared))
+    fn outranked_undeclared_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_> {
+        Box::new(self.precedence.keys_outranked_by(OutrankCause::Undeclared))
     }
 }

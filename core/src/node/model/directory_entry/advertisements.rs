@@ -309,10 +309,10 @@ mod tests {
     fn long_key_is_known_while_any_node_has_an_entry_for_it() {
         let text = "x".repeat(128);
         let key = text.parse().unwrap();
-        let standby = entry(&text, |to| to.protection = Some(Protection::Unspecified));
+        let outranked = entry(&text, |to| to.protection = Some(Protection::Unspecified));
         let mut reader = Reader::new();
-        assert!(reader.receive(ops(&standby)).is_empty());
-        assert_eq!(reader.track(&key, true), [(NODE, standby)]);
+        assert!(reader.receive(ops(&outranked)).is_empty());
+        assert_eq!(reader.track(&key, true), [(NODE, outranked)]);
         assert!(reader.track(&key, false).is_empty());
         let withdrawn = entry(&text, |_| {});
         assert_eq!(reader.receive(ops(&withdrawn)), [withdrawn]);

@@ -26,7 +26,7 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
     if access.restrictions.contains(&Restriction::PublicPaths) {
         lines.push(format!("Public     {name}the server does not protect some paths"));
     }
-    if access.shared && !access.standby {
+    if access.shared && !access.outranked {
         lines.push(format!("Shared     {name}{SHARED_ENDPOINT_MESSAGE}"));
     }
     lines
@@ -38,7 +38,7 @@ fn describe(service: &str, access: &ListenerAccess) -> String {
         return format!(
             "nobody while another agent serves this name; then this one takes over, for: {clients}"
         );
-    } else if access.standby {
+    } else if access.outranked {
         return "nobody: another agent has taken this name".into();
     }
     let clients = describe_clients(service, access);

@@ -45,14 +45,14 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
         restrictions,
         complete,
         shared,
-        standby,
+        outranked,
         takes_over,
         public_paths,
         protected_paths,
         colleagues,
         ..
     } = access;
-    let is_public = !standby
+    let is_public = !outranked
         && restrictions
             .iter()
             .all(|kind| matches!(kind, Restriction::Requests | Restriction::Denylist));
@@ -64,7 +64,7 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
         "colleagues": colleagues,
         "complete": complete,
         "shared": shared,
-        "standby": standby,
+        "standby": outranked,
         "takes_over": takes_over,
     });
     with_timestamp(listener_event("access", endpoint, service, fields))

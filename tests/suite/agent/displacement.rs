@@ -22,7 +22,7 @@ fn connect(change: impl FnOnce(&mut Options)) -> (Rig, Node) {
 
 fn report(rig: &mut Rig, node: &mut Node, state: &str) {
     let mut report = AccessReport::default();
-    report.standby = state != "serving";
+    report.outranked = state != "serving";
     report.name_in_use = state == "name in use";
     node.tunnel.send_access_report(&report);
     node.pump(rig);
@@ -38,7 +38,7 @@ fn rejection(rig: &Rig) -> Option<&str> {
 fn displaced_agent_neither_reconnects_nor_exits() {
     let (mut rig, mut node) = connect(|_| {});
     report(&mut rig, &mut node, "serving");
-    report(&mut rig, &mut node, "standby");
+    report(&mut rig, &mut node, "outranked");
     assert_eq!(rejection(&rig), Some("displaced"));
     assert!(node.peer_drains);
     rig.wait(Duration::from_hours(1));
@@ -62,19 +62,19 @@ fn only_a_superseded_agent_closes_its_websockets() {
         );
         node.pump(&mut rig);
         assert_eq!(node.heard(call), ["101"]);
-        report(&mut rig, &mut node, "standby");
+        report(&mut rig, &mut node, "outranked");
         rig.pass([&mut node], 5);
         assert_eq!(rig.closed.contains(&service), run.is_some());
     }
 }
 
 #[test]
-fn only_an_agent_that_starts_on_standby_stays_connected_there() {
+fn only_an_agent_that_starts_outranked_stays_connected() {
     for is_short_form in [true, false] {
-        for (first, is_displaced) in [("standby", false), ("serving", true)] {
+        for (first, is_displaced) in [("outranked", false), ("serving", true)] {
             let (mut rig, mut node) =
                 connect(|options| options.prefer_protected_agents = is_short_form);
-            for state in [first, "standby", "serving", "standby"] {
+            for state in [first, "outranked", "serving", "outranked"] {
                 report(&mut rig, &mut node, state);
             }
             assert_eq!(rejection(&rig), is_displaced.then_some("displaced"));

@@ -1,4 +1,4 @@
-//! Gives up a listener whose return from standby would surprise its user (`spec/precedence.md`).
+//! Gives up an outranked listener whose return would surprise its user (`spec/precedence.md`).
 
 use super::redundancy::ListenerState;
 use super::{RegistrationId, Tunnels};
@@ -12,7 +12,7 @@ use crate::protocols::protection::{AccessReport, DISPLACED, NAME_IN_USE, SUPERSE
 pub(super) enum Role {
     /// The listener started by serving.
     Primary,
-    /// The listener started on standby, so its user intends it to take over.
+    /// The listener started outranked, so its user intends it to take over.
     Fallback,
 }
 
@@ -30,7 +30,7 @@ impl Tunnels {
         conn: ConnId,
         report: AccessReport,
     ) {
-        let AccessReport { standby, name_in_use, .. } = report;
+        let AccessReport { outranked, name_in_use, .. } = report;
         let group = self.group_mut(at);
         let is_current = group.state == ListenerState::Active && !group.access.superseded;
         if is_current && group.tcp.is_none() && group.access.is_refusal_notice(conn, &report) {
@@ -41,19 +41,19 @@ impl Tunnels {
             self.groups.deactivate(at.listener, ListenerState::Rejected);
             return self.give_up(io, at, NAME_IN_USE);
         }
-        group.role.get_or_insert(if standby { Role::Fallback } else { Role::Primary });
+        group.role.get_or_insert(if outranked { Role::Fallback } else { Role::Primary });
         // A fallback takes over only once, because a later protection must last.
         let active_since = group.access.active_since.unwrap_or(io.now());
         if io.now().since(active_since) >= TAKEOVER_TIME {
             group.role = Some(Role::Primary);
         }
-        group.access.active_since = (!standby).then_some(active_since);
+        group.access.active_since = (!outranked).then_some(active_since);
         group.access.on_access_report(conn, report);
         let terms = self.introduction.sharing_terms(self.group(at));
         // A protected agent yields only to a newer run.
         let is_superseded = terms.run.is_some();
         let is_final = is_superseded || terms.is_displacement_final;
-        if is_current && standby && !name_in_use && is_final {
+        if is_current && outranked && !name_in_use && is_final {
             self.has_displaced_listener = true;
             self.group_mut(at).access.is_displaced = true;
             self.groups.report_access(io, at.listener);
@@ -72,6 +72,6 @@ impl Tunnels {
     }
 }
 
-/// The time in which all nodes learn that the previous agent has gone. Until then, a node can put its
-/// successor on standby again.
+/// The time in which all nodes learn that the previous agent has gone. Until then, its successor
+/// can be outranked again.
 const TAKEOVER_TIME: core::time::Duration = core::time::Duration::from_secs(3);

@@ -1,4 +1,4 @@
-# The private agent has stopped, so an agent on standby serves a connection. That agent stops too, and
+# The private agent has stopped, so an outranked agent serves a connection. That agent stops too, and
 # cuts the connection at the end of its grace period.
 seed: 1002830
 shape:
