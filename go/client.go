@@ -39,6 +39,7 @@ type Client struct {
 	upstream, proxyPort *dialer
 	hello               rpc.Hello
 	instance            string
+	replicas            replicas
 	streams             uint64 // 0 for the defaults
 	log                 *slog.Logger
 
@@ -84,6 +85,7 @@ func (c *Client) configure(config Config) error {
 	// The name is optional, and 63 characters fit in its 255 bytes.
 	host, _ := os.Hostname()
 	c.hello, c.instance = rpc.NewHello(fmt.Sprintf("%.63s", printable(host)), software), hex.EncodeToString(instance[:])
+	c.replicas = newReplicas(config, host)
 	if c.upstream, err = newDialer(config, "Server", config.Server, software); err != nil {
 		return err
 	}
@@ -149,6 +151,10 @@ func (c *Client) listen(ctx context.Context, endpoint, suffix string, access htt
 	if err := checkEndpoint(endpoint, l.tcp); err != nil {
 		return nil, err
 	}
+	replica, err := c.replicas.next()
+	if err != nil {
+		return nil, err
+	}
 	if !c.ifOpen(func() { c.listeners.Add(1) }) {
 		return nil, errClientClosed
 	}
@@ -159,9 +165,10 @@ func (c *Client) listen(ctx context.Context, endpoint, suffix string, access htt
 	}
 	l.pool = newPool(c, endpoint, "/pico/v1/listener/"+endpoint+suffix, config)
 	l.pool.access = access
+	l.pool.replica = replica
 	ctx, cancel := c.limit(ctx)
 	defer cancel()
-	err := l.pool.connectFirst(ctx)
+	err = l.pool.connectFirst(ctx)
 	go func() {
 		defer c.listeners.Done()
 		if err == nil {

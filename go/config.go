@@ -50,6 +50,12 @@ type Config struct {
 	// default is 16,384. For more HTTP requests than that, also raise the nodes' upstream.limit.streams.
 	MaxStreams int
 
+	// Standby makes the client's listeners serve only while their endpoint has no other usable agent.
+	Standby bool
+	// Sticky makes the nodes send all requests and connections from one client address to the same
+	// agent of each endpoint on which this client listens.
+	Sticky bool
+
 	// Product and ProductVersion identify the program in "pico status agents". Each consists of
 	// 1 to 64 visible ASCII characters other than "/". Set both or neither.
 	Product, ProductVersion string

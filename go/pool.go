@@ -35,6 +35,7 @@ type pool struct {
 	client  *Client
 	path    string
 	access  http.Header // the handshake headers that state whom the endpoint admits
+	replica string
 	config  tunnel.Config
 	log     *slog.Logger
 	changed chan struct{}
@@ -87,7 +88,7 @@ func (p *pool) connectFirst(ctx context.Context) error {
 // connect adds a tunnel to the pool and waits until that tunnel is online.
 func (p *pool) connect(ctx context.Context, request dialRequest) *failure {
 	request.path, request.protocol, request.repeatable = p.path, "pico.rpc.v1", true
-	request.header = http.Header{"X-Pico-Agent": {p.client.instance}}
+	request.header = http.Header{"X-Pico-Agent": {p.client.instance}, "X-Pico-Replica": {p.replica}}
 	maps.Copy(request.header, p.access)
 	result, f := p.client.upstream.dial(ctx, request)
 	if f != nil {

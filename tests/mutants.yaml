@@ -146,6 +146,16 @@
   find: more = more.min(growth.allowance().saturating_sub(grown));
   replace: more = more.min(usize::MAX);
   killed-by: { simulator: run --scenario paused-downloads }
+- name: standby-ranks-like-a-primary
+  file: core/src/node/worker/router/replicas.rs
+  find: (candidate.condition, candidate.tier(), Reverse(score))
+  replace: (candidate.condition, candidate.tier().min(Tier::Primary), Reverse(score))
+  killed-by: { tests: [simulator::replicas] }
+- name: sticky-clients-are-balanced
+  file: core/src/node/worker/router/replicas.rs
+  find: let client = sticky_client(&candidates, fields);
+  replace: let client = sticky_client(&candidates, fields).filter(|_| false);
+  killed-by: { tests: [simulator::replicas] }
 - name: drain-does-not-wait-for-agents
   file: core/src/node/worker/lifecycle/mod.rs
   find: "self.awaits_agents = waits;"
@@ -183,9 +193,9 @@
   killed-by: { simulator: run --scenario silent-agent }
 - name: silent-upstream-takes-its-endpoint-offline
   file: core/src/node/worker/router/mod.rs
-  find: selection.balance(pending, attempt, &ranking, link_rtt, rng)
+  find: selection.balance(pending, attempt, group, &ranking, link_rtt, rng)
   replace: >-
-    selection.balance(pending, attempt, &ranking, link_rtt, rng).filter(|_| {
+    selection.balance(pending, attempt, group, &ranking, link_rtt, rng).filter(|_| {
     self.routes.upstreams(&pending.endpoint).iter().all(|it| ranking.rank(it.place) != crate::routing::Rank::Silent) })
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: node-exits-when-a-peer-dies

@@ -74,6 +74,17 @@ impl EndpointBuilder {
         self.set("service.access.public", true)
     }
 
+    /// Serves only while the endpoint has no other usable listener or agent.
+    pub fn standby(self) -> Self {
+        self.set("service.standby", true)
+    }
+
+    /// Sends all requests and connections from one client address to the same listener or agent of
+    /// the endpoint.
+    pub fn sticky(self) -> Self {
+        self.set("service.sticky", true)
+    }
+
     /// Sets any `service.*` key of `pico agent`, or `connect.tunnels`, `connect.limit.streams` or
     /// `grace-period`. Repeat the call to add items to a list.
     pub fn set(mut self, key: &str, value: impl Display) -> Self {

@@ -4,10 +4,10 @@
 //! whose transport identifies the service and whose address is that of the client. The service sees
 //! that address as its peer, so a connection carries the calls of only one client address.
 
-use super::calls::client_ip;
 use crate::basics::prelude::*;
 use crate::interface::host::Transport;
 use crate::protocols::head::RequestHead;
+use crate::protocols::http1::rules::client_ip;
 use crate::protocols::tcp;
 use core::net::{Ipv4Addr, SocketAddr};
 

@@ -16,6 +16,7 @@ use crate::protocols::colleagues::caller;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::Defect;
 use crate::protocols::protection::Declaration;
+use crate::protocols::replica::ReplicaRole;
 use crate::routing::EndpointId;
 use core::iter;
 
@@ -97,6 +98,7 @@ pub(super) struct Listener {
     pub(super) declaration: Option<Declaration>,
     /// Whether the listener serves the calls that no node has checked.
     pub(super) is_declared: bool,
+    pub(super) role: ReplicaRole,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// The other users whom a private TCP listener admits.
@@ -344,7 +346,7 @@ impl Listener {
     fn new(backend: Backend, options: ListenerOptions) -> Self {
         let declaration = options.declaration();
         let is_declared = options.is_declared();
-        let ListenerOptions { endpoint, rule, tcp, colleagues, .. } = options;
+        let ListenerOptions { endpoint, rule, tcp, colleagues, role, .. } = options;
         Self {
             endpoint,
             backend,
@@ -354,6 +356,7 @@ impl Listener {
             colleagues,
             declaration,
             is_declared,
+            role,
             withdrawn: false,
             former_id: None,
             access_rule: rule.map(Box::new),
@@ -374,6 +377,7 @@ impl Listener {
         // A tunnel is registered as either public or private, and for one protocol.
         let kind = |listener: &Self| listener.tcp.map(|tcp| (tcp.private, tcp.udp));
         self.endpoint == new.endpoint
+            && self.role == new.role
             && kind(self) == kind(new)
             && self.colleagues == new.colleagues
             && credentials(self) == credentials(new)

@@ -51,6 +51,7 @@ mod tunnels;
 mod uplinks;
 
 pub use crate::access::endpoints::prefix::PathPrefix;
+pub use crate::protocols::replica::ReplicaRole;
 pub use health::options::{HealthCheck, HealthProbe};
 pub use machine::AgentMachine;
 pub use message::{BearerToken, ListenerId, Message};

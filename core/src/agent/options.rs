@@ -18,6 +18,7 @@ use crate::interface::host::Transport;
 use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::{valid_target, valid_value};
 use crate::protocols::protection::Declaration;
+use crate::protocols::replica::ReplicaRole;
 use crate::protocols::rpc::Identity;
 use crate::protocols::tcp::call::TransportProtocol;
 use crate::routing::EndpointId;
@@ -48,6 +49,9 @@ pub struct Options {
     /// A random number that identifies this run of the process in the nodes' history. Without it,
     /// the agent does not report its outages either.
     pub instance: Option<u64>,
+    /// Identifies this machine across restarts, so that its listeners keep their sticky clients. The
+    /// default is a hash of the ID in `identity`.
+    pub host_id: Option<u64>,
     /// The initial listeners. The [`ListenerId`](super::message::ListenerId) of each is its index.
     pub listeners: Vec<ListenerOptions>,
     /// Whether the agent keeps running without listeners, until it is drained. Otherwise it
@@ -117,6 +121,7 @@ impl Options {
             identity,
             authority: None,
             instance: None,
+            host_id: None,
             listeners,
             keep_running: false,
             tunnels: 2,
@@ -186,6 +191,8 @@ pub struct ListenerOptions {
     /// Declares that a TCP or UDP listener serves the public ports that agents have requested for
     /// its endpoint. This requests no port. Any other port needs no declaration.
     pub public_port: bool,
+    /// How the listener shares the endpoint's calls with other agents.
+    pub role: ReplicaRole,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
@@ -267,6 +274,7 @@ impl ListenerOptions {
             rule: None,
             public: false,
             public_port: false,
+            role: ReplicaRole::default(),
             health_check: None,
             tcp: None,
             colleagues: BTreeSet::new(),

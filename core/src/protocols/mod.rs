@@ -12,6 +12,7 @@ pub mod http1;
 pub mod http2;
 pub(crate) mod protection;
 pub(crate) mod proxy_protocol;
+pub(crate) mod replica;
 pub(crate) mod resume;
 pub mod rpc;
 pub(crate) mod socket;

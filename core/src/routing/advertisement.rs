@@ -7,6 +7,7 @@
 
 use super::distance::AgentDistance;
 use crate::protocols::protection::{Declaration, Protection, Restriction, SharingTerms};
+use crate::protocols::replica::{Replica, ReplicaRole};
 
 /// What a tunnel's agent has stated, and what the node has observed about that agent.
 #[derive(Clone, Copy, Default, Debug)]
@@ -24,6 +25,8 @@ pub struct TunnelState {
     pub(crate) sharing: SharingTerms,
     /// Identifies the agent's process, which can have several tunnels.
     pub(crate) instance: Option<u64>,
+    /// The agent's listener, if the agent has stated it.
+    pub(crate) replica: Option<Replica>,
     pub(crate) wants_access_reports: bool,
     /// Whether the agent of a private endpoint admits other users.
     pub(crate) has_colleagues: bool,
@@ -48,6 +51,16 @@ pub struct Advertisement {
     pub(crate) protection: Option<Protection>,
     /// Whether a private agent admits other users. Only the reports of access depend on this.
     pub(crate) has_colleagues: bool,
+    /// Set if an agent is a standby or sticky. All nodes then list the endpoint's replicas.
+    pub(crate) roles: Option<Roles>,
+}
+
+/// The special roles among the agents behind a target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Roles {
+    /// At least one agent is not a standby.
+    WithPrimary,
+    OnlyStandby,
 }
 
 /// The state that an agent reports for a tunnel.
@@ -89,6 +102,10 @@ impl TunnelState {
         }
     }
 
+    pub(crate) fn role(&self) -> ReplicaRole {
+        self.replica.map(|replica| replica.role).unwrap_or_default()
+    }
+
     /// Returns whether the agent has stated anything that concerns precedence or access reports.
     pub(crate) fn has_access_terms(&self) -> bool {
         self.wants_access_reports
@@ -100,6 +117,8 @@ impl TunnelState {
 
 impl Advertisement {
     pub(crate) fn of_tunnel(state: &TunnelState) -> Self {
+        let role = state.role();
+        let roles = if role.standby { Roles::OnlyStandby } else { Roles::WithPrimary };
         Self {
             available: (state.health != AgentState::Available).then_some(0),
             responsive: state.is_silent.then_some(0),
@@ -108,6 +127,7 @@ impl Advertisement {
             declaration: state.declaration,
             has_colleagues: state.has_colleagues,
             protection: None,
+            roles: role.is_special().then_some(roles),
         }
     }
 
@@ -125,7 +145,11 @@ impl Advertisement {
         let mut responsive: u8 = 0;
         let mut has_unavailable = false;
         let mut has_silent = has_silent_shortcut;
+        let mut has_roles = false;
+        let mut has_primary = false;
         for tunnel in tunnels {
+            has_roles |= tunnel.roles.is_some();
+            has_primary |= !tunnel.is_standby();
             node.declaration = node.declaration.max(tunnel.declaration);
             node.has_colleagues |= tunnel.has_colleagues;
             has_silent |= tunnel.is_silent();
@@ -144,6 +168,8 @@ impl Advertisement {
         }
         node.available = has_unavailable.then_some(available);
         node.responsive = has_silent.then_some(responsive);
+        let roles = if has_primary { Roles::WithPrimary } else { Roles::OnlyStandby };
+        node.roles = has_roles.then_some(roles);
         node
     }
 
@@ -164,7 +190,7 @@ impl Advertisement {
     }
 
     /// Returns whether a node's tunnels can take the calls of the tunnel with this `state`. They
-    /// cannot if that tunnel would put them outranked, or would admit clients that they do not.
+    /// cannot if that tunnel would outrank them, or would admit clients that they do not.
     pub(crate) fn can_replace(self, state: &TunnelState) -> bool {
         self.responsive_of(1) > 0
             && !self.is_moving
@@ -175,6 +201,11 @@ impl Advertisement {
     /// Returns `true` if at least one tunnel is available.
     pub(crate) fn is_available(self) -> bool {
         self.available != Some(0)
+    }
+
+    /// Returns `true` if all agents behind the target are standbys.
+    pub(crate) fn is_standby(self) -> bool {
+        self.roles == Some(Roles::OnlyStandby)
     }
 
     /// Returns `true` if the target has silent tunnels, and no other available ones.
@@ -204,6 +235,7 @@ mod tests {
             declaration: Some(Declaration::Public),
             has_colleagues: false,
             protection: None,
+            roles: None,
         };
         let tunnels = states.iter().map(Advertisement::of_tunnel);
         assert_eq!(Advertisement::of_node(tunnels, false, None), expected);

@@ -4,6 +4,7 @@
 use super::advertisement::Advertisement;
 use super::endpoint::EndpointId;
 use super::key::RouteKey;
+use super::replicas::ReplicaRoute;
 use super::shortcuts::Shortcuts;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -161,6 +162,8 @@ pub struct Routes {
     /// Direct tunnels from agents to this node that calls can use instead of the link to another
     /// node.
     pub(super) shortcuts: Arc<Shortcuts>,
+    /// The replicas of the endpoints with a standby or a sticky agent, by encoded routing key.
+    pub(super) replicas: SharedMap<Vec<ReplicaRoute>>,
     /// The number of advertisements that report a silent tunnel.
     silent_count: usize,
     /// The endpoints that have had a tunnel, according to the history. Only a node without a public
@@ -176,6 +179,7 @@ impl Routes {
             groups: alloc::vec![group; FAN_OUT],
             endpoint_count: 0,
             shortcuts: Arc::default(),
+            replicas: SharedMap::default(),
             silent_count: 0,
             served: SharedMap::default(),
         }

@@ -59,6 +59,10 @@ pub struct Shape {
     pub http2: bool,
     /// Whether agents check the health of their services with HTTP requests.
     pub health_checks: bool,
+    /// Whether the last agent of each endpoint is a standby, unless it is the only one.
+    pub standby: bool,
+    /// Whether the first agent of each endpoint asks for sticky routing.
+    pub sticky: bool,
     /// Whether nodes keep a history and send a webhook.
     pub history: bool,
     /// Whether nodes keep their records in a state directory, on a disk that outlives the process.
@@ -73,8 +77,8 @@ pub struct Shape {
     /// Whether TCP clients act as trusted proxies, and send a PROXY protocol header to the fixed
     /// ports. Without TLS, ACME and a load balancer, they also send it to the proxy port.
     pub proxy_protocol: bool,
-    /// Whether the first agent of each TCP endpoint is private, which puts the endpoint's other
-    /// outranked agents. This has no effect without tokens.
+    /// Whether the first agent of each TCP endpoint is private, so that it outranks the endpoint's
+    /// other agents. This has no effect without tokens.
     pub private: bool,
     /// Whether the nodes have small tables of UDP flows, which players and crowds fill. This needs
     /// `init`.
@@ -198,6 +202,8 @@ impl Default for Shape {
             tls: false,
             http2: false,
             health_checks: false,
+            standby: false,
+            sticky: false,
             history: false,
             disk: false,
             clock_skew: Span::default(),
@@ -333,6 +339,11 @@ impl Shape {
     /// Returns whether the given host is a node that accepts agent connections.
     pub fn takes_agents(&self, member: Member) -> bool {
         member.role == Role::Node && member.at < self.nodes.saturating_sub(self.client_only_nodes)
+    }
+
+    /// Returns whether the agent with this index is a standby.
+    pub const fn is_standby(&self, agent: usize) -> bool {
+        self.standby && agent >= self.endpoints && agent + self.endpoints >= self.agents
     }
 
     /// Returns the node that is added later, if there is one.

@@ -5,8 +5,8 @@ use super::{
     Checker, Invariant, Violation, acknowledged, answered, authorized, avoided, bounded, budgeted,
     bytes, certified, cleared, conserved, counted, diagnosed, evicted, fair, ghosts, granted,
     handshakes, history, isolated, limited, logged_in, managed, moved, once, placed, ports, prefix,
-    quiet, recovered, replicated, rest, restarted, resumed, returned, revoked, ruled, running,
-    sessions, streams, survived, told, truth, unharmed, visited, withdrawn,
+    quiet, recovered, replicas, replicated, rest, restarted, resumed, returned, revoked, ruled,
+    running, sessions, streams, survived, told, truth, unharmed, visited, withdrawn,
 };
 use crate::run::{Phase, Run};
 
@@ -109,6 +109,18 @@ pub fn checkers() -> Vec<Checker> {
             "avoided",
             "a silent agent or link swallows calls for at most 2 s while a healthy route exists",
             at_rest(avoided::check),
+        ),
+        Checker::new(
+            51,
+            "reserved",
+            "a standby gets no call while a primary is usable",
+            at_rest(replicas::check_standby),
+        ),
+        Checker::new(
+            52,
+            "sticky",
+            "of two usable replicas of a sticky endpoint, a client address always gets the same one",
+            at_rest(replicas::check_sticky),
         ),
         Checker::new(
             30,

@@ -40,6 +40,7 @@ mod problems;
 mod protection;
 mod quiet;
 mod recovered;
+mod replicas;
 mod replicated;
 mod requests;
 mod rest;

@@ -159,6 +159,8 @@ impl Run {
         // Tokens protect the endpoint. With `init` or TCP, a rule opens it instead.
         listener.public = !(self.requires_tokens() || self.case.shape.init || self.case.shape.tcp);
         listener.retry_for = self.case.shape.retry_for.0;
+        listener.role.standby = self.case.shape.is_standby(member.at);
+        listener.role.sticky = self.case.shape.sticky && member.at < self.case.shape.endpoints;
         let probe = HealthProbe::http(HEALTH_PATH).filter(|_| self.case.shape.health_checks);
         listener.health_check = probe
             .map(|http| if self.case.shape.tcp { HealthProbe::Tcp } else { http })
@@ -213,6 +215,7 @@ impl Run {
         options.transport = self.transport();
         options.can_refresh_token = shape.init || self.requires_tokens();
         options.instance = shape.history.then_some(instance);
+        options.host_id = (shape.standby || shape.sticky).then_some(host.at as u64);
         options.report_access = shape.history;
         options.serves_while_stopping = true;
         options

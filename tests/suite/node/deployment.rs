@@ -60,7 +60,7 @@ pub(crate) struct Process {
 }
 
 /// Returns a listener with some of the flags `public`, `password` (for bob), `office`, `tcp`, `udp`,
-/// `port`, `private` and `allow-bob`.
+/// `port`, `private`, `allow-bob`, `standby` and `sticky`.
 pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
     let mut listener = agent_kit::settings(&[endpoint]).listeners.remove(0);
     let mut rule = Rule::new(EndpointPattern::parse(endpoint).unwrap(), Authentication::Public);
@@ -75,6 +75,8 @@ pub(crate) fn listener(endpoint: &str, flags: &str) -> ListenerOptions {
                 listener.colleagues.insert("bob".into());
             }
             "port" => listener.public_port = true,
+            "standby" => listener.role.standby = true,
+            "sticky" => listener.role.sticky = true,
             "office" => rule.networks.push("192.0.2.0/24".parse().unwrap()),
             "password" => {
                 let mut users = Users::default();

@@ -18,6 +18,7 @@ mod problems;
 mod production_order;
 mod regions;
 mod regressions;
+mod replicas;
 mod restarts;
 mod scenarios;
 mod shrinking;

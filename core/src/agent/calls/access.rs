@@ -15,9 +15,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::log_event::Refuser;
-use crate::protocols::head::{
-    Fields, RequestHead, ResponseHead, parse_forwarded_ip, to_string_lossy,
-};
+use crate::protocols::head::{RequestHead, ResponseHead, to_string_lossy};
 use crate::protocols::http1::rules;
 use crate::proxy::local_response;
 use crate::proxy::local_response::Reply;
@@ -45,7 +43,7 @@ impl Denial {
         let rule = listener.access_rule.as_deref()?;
         let key = match self {
             Self::Rule((Reason::Forbidden, _)) => {
-                let client = client_ip(&head.fields);
+                let client = rules::client_ip(&head.fields);
                 if rule.check_client_address(client).is_ok()
                     && rule.allows_forwarded(&ForwardedAddresses::from_node(&head.fields))
                 {
@@ -101,7 +99,7 @@ pub(super) fn admit(
     let is_tcp = || crate::protocols::tcp::call::is_tcp_or_udp_request(head);
     let is_unprotected = rule.protected_paths.excludes(head) && !is_tcp();
     let skips_allowlist = is_unprotected || rule.has_open_path(head) && !is_tcp();
-    let client = client_ip(&head.fields);
+    let client = rules::client_ip(&head.fields);
     if !skips_allowlist || rule.denies_address(client) {
         rule.check_client_address(client)?;
     }
@@ -205,13 +203,6 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
     Err(Denial::Reply(Box::new(reply), Some(reason)))
 }
 
-/// Returns the address of a request's client, unless the entry node does not know it.
-pub(in crate::agent) fn client_ip(fields: &Fields) -> Option<IpAddr> {
-    // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
-    let last_hop = || fields.all("x-forwarded-for").last()?.rsplit(|byte| *byte == b',').next();
-    parse_forwarded_ip(fields.get(rules::CLIENT_IP_HEADER).or_else(last_hop)?.trim_ascii())
-}
-
 /// Creates the error response to a denied request.
 pub(super) fn denial_response(
     request: Option<&RequestHead>,
@@ -241,6 +232,7 @@ const AUTHORIZATION: &str = "authorization";
 mod tests {
     use super::*;
     use crate::access::auth::EndpointPattern;
+    use crate::protocols::head::Fields;
     use http::Method;
 
     #[test]

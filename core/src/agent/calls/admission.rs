@@ -26,6 +26,7 @@ use crate::interface::log_event::Refuser;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::protocols::head::{RequestHead, to_string_lossy};
 use crate::protocols::http1::framing;
+use crate::protocols::http1::rules::client_ip;
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tcp::call::TransportProtocol;
@@ -65,7 +66,7 @@ impl CallContext<'_> {
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
         let routed = selected.map_err(|why| Denial::Rule((why, None)));
         let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));
-        let mut admitted = AdmittedRequest::new(&head, is_tcp, access::client_ip(&head.fields));
+        let mut admitted = AdmittedRequest::new(&head, is_tcp, client_ip(&head.fields));
         admitted.forwarded = ForwardedAddresses::from_node(&head.fields);
         admitted.needs_declaration = needs_declaration;
         admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());

@@ -40,7 +40,6 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
 use crate::proxy::call::{BUSY_THRESHOLD_BYTES, Record, ResponseProgress};
 use crate::proxy::drain::{CallKind, OpenCall};
-pub(super) use access::client_ip;
 use diagnosis::MismatchDetector;
 use host_rewrite::HostRewrite;
 use prefix_rewrite::PrefixRewrite;

@@ -14,6 +14,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::protection::{
     AccessReport, Declaration, Protection, REPORTED_NODES_MAX, Restriction,
 };
+use crate::protocols::replica::ReplicaRole;
 
 /// What the agent knows about who can reach one listener.
 #[derive(Default, Debug)]
@@ -23,6 +24,7 @@ pub(super) struct AccessView {
     protected_paths: Vec<String>,
     pub(super) declaration: Option<Declaration>,
     colleagues: Colleagues,
+    pub(super) role: ReplicaRole,
     /// Since when no node has reported that the listener is outranked.
     pub(super) active_since: Option<Instant>,
     tunnels: Vec<TunnelAccess>,
@@ -71,6 +73,7 @@ impl AccessView {
             protected_paths: protected_paths.map(PathPattern::to_text).collect(),
             declaration: listener.declaration,
             colleagues: Colleagues { names: listener.colleagues.clone(), since: 0 },
+            role: listener.role,
             local_restrictions: own.collect(),
             public_paths: public_paths.collect(),
             link,
@@ -186,7 +189,10 @@ impl AccessView {
         };
         let is_shared =
             |report: &&AccessReport| report.shared || is_alone && !report.nodes.iter().all(is_own);
-        let shared = reports.iter().any(|report| report.outranked || is_shared(report));
+        // A standby takes no calls from other agents, so it shares none.
+        let shared = reports
+            .iter()
+            .any(|report| report.outranked || !self.role.standby && is_shared(report));
         // An older node keeps sending calls.
         let outranked = self.is_displaced
             || tunnels.clone().all(|tunnel| {
@@ -200,6 +206,7 @@ impl AccessView {
             takes_over: outranked
                 && !self.is_displaced
                 && reports.iter().any(|report| report.outranked),
+            role: self.role,
             protects_all_paths,
             public_paths: if protects_all_paths { Vec::new() } else { self.public_paths.clone() },
             protected_paths: self.protected_paths.clone(),

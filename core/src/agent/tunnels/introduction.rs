@@ -3,17 +3,22 @@
 use super::displacement::Role;
 use super::redundancy::RegistrationGroup;
 use crate::agent::options::Options;
+use crate::basics::seed::{fnv1a, splitmix64};
 use crate::basics::time::Instant;
 use crate::cluster::history::AgentReport;
 use crate::protocols::agent_run::AgentRun;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::{ACCESS_REPORTS_HEADER, Protection, SharingTerms};
+use crate::protocols::replica::Replica;
 
 /// The declarations that are the same for all listeners.
 #[derive(Debug)]
 pub(super) struct Introduction {
     /// The instance ID of the process, if the agent introduces itself to the nodes' history.
     instance: Option<u64>,
+    host_id: Option<u64>,
+    /// Replaces a missing `host_id` for a listener that has a role.
+    identity_hash: u64,
     pub(super) report_access: bool,
     prefer_protected_agents: bool,
     machine: Option<u64>,
@@ -21,10 +26,20 @@ pub(super) struct Introduction {
 }
 
 impl Introduction {
-    pub(super) const fn new(options: &Options) -> Self {
-        let Options { instance, report_access, prefer_protected_agents, machine, run, .. } =
-            *options;
-        Self { instance, report_access, prefer_protected_agents, machine, run }
+    pub(super) fn new(options: &Options) -> Self {
+        let Options {
+            instance, host_id, report_access, prefer_protected_agents, machine, run, ..
+        } = *options;
+        let identity_hash = fnv1a(options.identity.id.as_bytes());
+        Self {
+            instance,
+            host_id,
+            identity_hash,
+            report_access,
+            prefer_protected_agents,
+            machine,
+            run,
+        }
     }
 
     pub(super) fn write_headers(&self, now: Instant, group: &RegistrationGroup, to: &mut Fields) {
@@ -33,6 +48,10 @@ impl Introduction {
             declaration.write_headers(to, group.tcp.is_none());
         }
         self.sharing_terms(group).write_headers(to);
+        // Any other agent can make the endpoint sticky, so a listener without a role needs a name too.
+        if self.host_id.is_some() || group.access.role.is_special() {
+            self.replica(group).write_header(to);
+        }
         if self.report_access {
             to.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
@@ -45,6 +64,17 @@ impl Introduction {
         let protection = group.access.protection(self.prefer_protected_agents);
         let yields = protection < Protection::Password;
         let is_displacement_final = yields && group.role != Some(Role::Fallback);
-        SharingTerms { machine: self.machine, is_displacement_final, run: self.run }
+        // A listener with a role means to share its name, even a generated one.
+        let machine = self.machine.filter(|_| !group.access.role.is_special());
+        SharingTerms { machine, is_displacement_final, run: self.run }
+    }
+
+    fn replica(&self, group: &RegistrationGroup) -> Replica {
+        let host = splitmix64(self.host_id.unwrap_or(self.identity_hash));
+        Replica {
+            name: splitmix64(host ^ fnv1a(group.service_name.as_bytes())),
+            run: splitmix64(self.instance.unwrap_or(host)) ^ group.listener.number(),
+            role: group.access.role,
+        }
     }
 }

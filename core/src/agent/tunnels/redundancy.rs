@@ -25,7 +25,7 @@ use crate::routing::EndpointId;
 /// The registrations of one listener.
 #[derive(Debug)]
 pub(super) struct RegistrationGroup {
-    listener: ListenerKey,
+    pub(super) listener: ListenerKey,
     pub(super) endpoint: EndpointId,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
@@ -33,7 +33,7 @@ pub(super) struct RegistrationGroup {
     /// is rejected. `None` once a node has accepted it.
     pub(super) unsupported_retries_remaining: Option<u8>,
     /// The service's display name.
-    service_name: String,
+    pub(super) service_name: String,
     pub(super) state: ListenerState,
     /// Whether the listener has ever been online.
     pub(super) was_online: bool,

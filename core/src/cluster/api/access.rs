@@ -21,6 +21,8 @@ pub struct Address {
     pub audience: String,
     pub conditions: Vec<Condition>,
     pub advice: Option<String>,
+    pub standby: bool,
+    pub sticky: bool,
     pub nodes: Vec<String>,
 }
 

@@ -53,6 +53,10 @@ pub struct EndpointRow {
     pub upstreams: u64,
     pub unavailable: u64,
     pub ejected: u64,
+    #[serde(default)]
+    pub standby: u64,
+    #[serde(default)]
+    pub sticky: bool,
     pub nodes: Vec<String>,
     pub nodes_total: usize,
 }
@@ -64,6 +68,8 @@ pub struct Endpoint {
     pub endpoint: String,
     pub protocol: String,
     pub upstreams: u64,
+    #[serde(default)]
+    pub sticky: bool,
     pub nodes_total: usize,
     pub places: Vec<Place>,
     pub fixed_ports: Vec<String>,
@@ -78,6 +84,8 @@ pub struct Place {
     pub upstreams: u64,
     pub unavailable: u64,
     pub ejected: u64,
+    #[serde(default)]
+    pub standby: u64,
 }
 
 /// `/status/tunnels`.
@@ -100,6 +108,10 @@ pub struct Tunnel {
     pub peer: String,
     pub subject: Option<String>,
     pub paused: bool,
+    #[serde(default)]
+    pub standby: bool,
+    #[serde(default)]
+    pub sticky: bool,
     pub state: String,
     pub shortcut: Option<String>,
     pub agent: Agent,

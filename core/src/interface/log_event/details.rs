@@ -4,6 +4,7 @@ use crate::basics::fault::{Fault, ProxyError, TlsError};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::protection::Restriction;
+use crate::protocols::replica::ReplicaRole;
 use crate::routing::{EndpointId, Target};
 use strum::IntoStaticStr;
 
@@ -82,7 +83,7 @@ pub struct ListenerAccess {
     pub restrictions: Vec<Restriction>,
     /// Whether the server has reported its restrictions and other agents.
     pub complete: bool,
-    /// Whether another agent has registered the same endpoint.
+    /// Whether another agent serves the same endpoint, and neither of the two is a standby.
     pub shared: bool,
     /// Whether the listener gets no calls, because another agent requires credentials.
     pub outranked: bool,
@@ -97,6 +98,8 @@ pub struct ListenerAccess {
     pub colleagues: Vec<String>,
     /// Whether the listener is outranked, and gets the calls once the other agent disconnects.
     pub takes_over: bool,
+    /// How the listener shares the endpoint's calls with other agents.
+    pub role: ReplicaRole,
 }
 
 /// Why a draining node stopped waiting for its agents to move.

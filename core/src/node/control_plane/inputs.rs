@@ -234,6 +234,7 @@ impl ControlPlane {
             | DirectoryEntry::Route(..)
             | DirectoryEntry::Advertisement(..)
             | DirectoryEntry::NameClaim(..)
+            | DirectoryEntry::Replica(..)
             | DirectoryEntry::NewestRun(..) => {}
         }
     }

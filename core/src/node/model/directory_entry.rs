@@ -13,7 +13,8 @@ use crate::basics::varint;
 use crate::cluster::gossip::directory::Op;
 use crate::cluster::records::Summary;
 use crate::protocols::agent_run::AgentRun;
-use crate::routing::{Advertisement, EndpointId, Protocol, RouteKey};
+use crate::protocols::replica::Replica;
+use crate::routing::{Advertisement, Condition, EndpointId, Protocol, RouteKey};
 
 /// A change to one entry of a node's directory. `None` and `false` remove the entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +30,9 @@ pub enum DirectoryEntry {
     /// This run is the newest of its machine among the node's tunnels for the routing key with this
     /// digest (`spec/precedence.md`).
     NewestRun(u128, AgentRun, bool),
+    /// The node has a tunnel of this replica for the routing key with this digest
+    /// (`spec/routing.md`).
+    Replica(u128, Replica, Option<Condition>),
     /// The state of the node's records (`spec/records.md`).
     Records(Summary, bool),
     /// The node enforces managed objects (`spec/objects.md`).
@@ -91,6 +95,10 @@ impl DirectoryEntry {
             Self::NewestRun(digest, run, is_set) => {
                 (name(&[RUN_PREFIX, &format!("{digest:032x}.{run}")]), is_set.into())
             }
+            Self::Replica(digest, replica, condition) => {
+                let text = format!("{digest:032x}.{replica}");
+                (name(&[REPLICA_PREFIX, &text]), encode_as_weight(&CONDITIONS, condition))
+            }
             Self::Bootstrap(stage) => (name(&[BOOTSTRAP_KEY]), encode_as_weight(&STAGES, stage)),
             Self::Disk(disk, is_set) => (name(&[DISK_PREFIX, &disk.to_string()]), is_set.into()),
         };
@@ -114,16 +122,18 @@ impl DirectoryEntry {
             let sequence = hex(sequence).filter(|sequence| *sequence < varint::VALUE_LIMIT)?;
             Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
         } else if let Some(claim) = name.strip_prefix(CLAIM_PREFIX) {
-            let (name, machine) = claim.split_once('.')?;
-            let name = u128::from_str_radix(name, 16).ok().filter(|_| name.len() == 32)?;
+            let (name, machine) = split_digest(claim)?;
             let machine = u64::from_str_radix(machine, 16).ok().filter(|_| machine.len() == 16)?;
             Self::NameClaim(NameClaim { name, machine }, weight > 0)
         } else if let Some(disk) = name.strip_prefix(DISK_PREFIX) {
             Self::Disk(DiskId::parse(disk)?, weight > 0)
         } else if let Some(rest) = name.strip_prefix(RUN_PREFIX) {
-            let (digest, run) = rest.split_once('.')?;
-            let digest = u128::from_str_radix(digest, 16).ok().filter(|_| digest.len() == 32)?;
+            let (digest, run) = split_digest(rest)?;
             Self::NewestRun(digest, AgentRun::parse(run)?, weight > 0)
+        } else if let Some(rest) = name.strip_prefix(REPLICA_PREFIX) {
+            let (digest, replica) = split_digest(rest)?;
+            let condition = index.and_then(|at| CONDITIONS.get(at).copied());
+            Self::Replica(digest, Replica::parse(replica.as_bytes())?, condition)
         } else if name == BOOTSTRAP_KEY {
             Self::Bootstrap(index.and_then(|at| STAGES.get(at).copied()))
         } else if name == OBJECT_SUPPORT_KEY {
@@ -140,6 +150,12 @@ fn name(parts: &[&str]) -> EndpointId {
     parts.concat().parse().expect("the name is a valid ID")
 }
 
+/// Splits a name into the digest of a routing key, and the text that follows the digest.
+fn split_digest(name: &str) -> Option<(u128, &str)> {
+    let (digest, rest) = name.split_once('.').filter(|(digest, _)| digest.len() == 32)?;
+    Some((u128::from_str_radix(digest, 16).ok()?, rest))
+}
+
 /// Returns the position of `value` in `all`, counted from 1, or 0 if it has none.
 fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
     (1..).zip(all).find(|(_, one)| Some(**one) == value).map_or(0, |(weight, _)| weight)
@@ -148,12 +164,15 @@ fn encode_as_weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
 const PLAIN_NAME_PREFIX: &str = "~pn.";
 const CLAIM_PREFIX: &str = "~machine.";
 const RUN_PREFIX: &str = "~run.";
+const REPLICA_PREFIX: &str = "~replica.";
 const RECORDS_PREFIX: &str = "~records.";
 const DISK_PREFIX: &str = "~disk.";
 const OBJECT_SUPPORT_KEY: &str = "~objects.1";
 const BOOTSTRAP_KEY: &str = "~bootstrap";
 const STAGES: [BootstrapStage; 3] =
     [BootstrapStage::Searching, BootstrapStage::SeedsAnswered, BootstrapStage::Established];
+const CONDITIONS: [Condition; 3] =
+    [Condition::Responsive, Condition::Silent, Condition::Unavailable];
 const SUPPORT_LEVELS: [ObjectSupport; 2] = [ObjectSupport::Empty, ObjectSupport::InUse];
 
 #[cfg(test)]

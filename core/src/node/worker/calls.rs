@@ -157,6 +157,7 @@ impl Worker {
             is_resumption: known.is_some_and(|call| call.record.is_resumption),
             refusals: known.map_or(0, Call::refusals),
             refused_at: known.map_or(&[][..], Call::refusing_targets).to_vec(),
+            previous_failure: known.and_then(Call::previous_failure),
             lost_shortcut_to: known.and_then(Call::node_bypassed_by_lost_substitute),
         })
     }

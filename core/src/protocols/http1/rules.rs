@@ -2,7 +2,9 @@
 
 use crate::basics::prelude::*;
 pub(crate) use crate::protocols::head::same_name as is;
-use crate::protocols::head::{Fields, ResponseHead, elements, is_grpc, valid_name};
+use crate::protocols::head::{
+    Fields, ResponseHead, elements, is_grpc, parse_forwarded_ip, valid_name,
+};
 use http::StatusCode;
 
 /// Removes hop-by-hop headers and the headers that `Connection` lists (RFC 9110, section 7.6.1).
@@ -247,6 +249,16 @@ pub(crate) const ENTRY_HEADER: &str = "x-pico-entry";
 /// The header with which a UDP flow asks only for an existing session.
 pub(crate) const SESSION_HEADER: &str = "x-pico-session";
 
+/// The header that names a replica, in a handshake or as the recipient of a call.
+pub(crate) const REPLICA_HEADER: &str = "x-pico-replica";
+
+/// Returns the address of a forwarded request's client, unless the entry node does not know it.
+pub(crate) fn client_ip(fields: &Fields) -> Option<IpAddr> {
+    // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
+    let last_hop = || fields.all("x-forwarded-for").last()?.rsplit(|byte| *byte == b',').next();
+    parse_forwarded_ip(fields.get(CLIENT_IP_HEADER).or_else(last_hop)?.trim_ascii())
+}
+
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
     [
@@ -264,6 +276,7 @@ pub(crate) fn is_header_for_agent(name: &[u8]) -> bool {
         SESSION_HEADER,
         CHECKED_HEADER,
         COLLEAGUE_HEADER,
+        REPLICA_HEADER,
     ]
     .iter()
     .any(|known| is(name, known.as_bytes()))

@@ -6,6 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::{Reason, Retry};
 use crate::basics::time::Instant;
 use crate::protocols::head::RequestHead;
+use crate::protocols::replica;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{FailedAttempt, Failure, HEADER, Target};
 
@@ -77,7 +78,8 @@ impl Call {
         } else if self.record.is_udp && self.continue_session_search(failed, out) {
             return;
         }
-        let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
+        let mut retry_request =
+            if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.bypassed_node {
             Some(holder) => failed.to_failed_substitute_attempt(holder),
             None => failed.to_failed_attempt(self.caller, self.may_have_reached_service),
@@ -88,7 +90,14 @@ impl Call {
         if avoided || class == Retry::Full && self.bypassed_node.is_none() {
             out.push_back(Action::AvoidTarget(target));
         }
-        let refused = avoided || class == Retry::RouteDown || tried.failure == Failure::Stale;
+        let lacks_service = avoided || class == Retry::RouteDown;
+        // Passing over a replica uses up no retry, so that a call reaches the last usable one.
+        let skips_replica = lacks_service
+            && failed.is_refusal()
+            && retry_request
+                .as_mut()
+                .is_some_and(|(_, head)| replica::record_refusal(&mut head.fields));
+        let refused = lacks_service || tried.failure == Failure::Stale;
         self.refusing_targets.extend(refused.then_some(FailedAttempt { place: target, ..tried }));
         self.release_target(out);
         if let Some((endpoint, mut head)) = retry_request {
@@ -96,7 +105,7 @@ impl Call {
             // local tunnel.
             head.fields.retain_by_name(|name| name != HEADER.as_bytes());
             if self.bypassed_node.is_none() || reset.started {
-                self.refusals += u8::from(failed.is_refusal());
+                self.refusals += u8::from(failed.is_refusal() && !skips_replica);
                 self.retried_after_loss |= !failed.is_refusal();
             }
             let end = self.request_body.rewind();
@@ -166,6 +175,12 @@ impl Call {
         let Stage::InFlight(target) = self.stage else { return None };
         let (_, head) = self.retry_request.as_ref().filter(|_| !self.record.is_resumption)?;
         Some((head, target))
+    }
+
+    /// Returns how the previous attempt failed, while the call is being retried.
+    pub(crate) fn previous_failure(&self) -> Option<Reason> {
+        let Stage::Routing(Some(failed)) = self.stage else { return None };
+        Some(failed.reset.reason)
     }
 
     /// If the call is being retried because a substitute was lost, returns the node that it

@@ -57,14 +57,6 @@ pub(super) fn stable(token: Option<&str>, key: &str) -> String {
     }
 }
 
-/// Distinguishes this machine from the user's others, which generate the same [`stable`] names.
-pub(super) fn machine_id() -> u64 {
-    // Machines can share a default host name, and clones of an image can share the system's ID.
-    let system_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    let host_name = process::host_name().unwrap_or_default();
-    short_hash(&format!("pico machine\n{host_name}\n{system_id}"))
-}
-
 /// Identifies this run of an agent, if its only listener requires credentials.
 pub(super) fn describe_run(agent: &Agent) -> Option<AgentRun> {
     let rule = agent.options.listeners.first()?.rule.as_ref()?;
@@ -78,7 +70,7 @@ pub(super) fn describe_run(agent: &Agent) -> Option<AgentRun> {
     let file = agent.users_file().and_then(|path| fs::canonicalize(path).ok());
     let source = file.map_or(credentials, |path| digest(&path.to_string_lossy()));
     let started = Clock::milliseconds_since_1970();
-    Some(AgentRun { machine: machine_id(), started, credentials, source })
+    Some(AgentRun { machine: process::host_id(), started, credentials, source })
 }
 
 /// Encodes a resolved name together with the token's user, for [`pinned`].

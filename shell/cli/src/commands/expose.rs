@@ -137,6 +137,8 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
         .args((protocol != HTTP).then(public_port::argument))
         .args(access_flags(protocol))
         .args([route, spa].into_iter().filter(|_| protocol == HTTP))
+        .arg(flag(STANDBY_ARG, "Serve only while the endpoint has no other usable agent"))
+        .arg(flag(STICKY_ARG, "Keep each client address with one of the endpoint's agents"))
         .args(common_flags())
 }
 
@@ -239,6 +241,9 @@ pub(super) fn wrong_protocol_hint(command: &Command, flag: &str) -> Option<&'sta
         PUBLIC_PATHS_ARG if has(PRIVATE_ARG) => Some("--public-paths applies only to HTTP"),
         OPEN_PATHS_ARG if has(PRIVATE_ARG) => Some("--open-paths applies only to HTTP"),
         PROTECTED_PATHS_ARG if has(PRIVATE_ARG) => Some("--protected-paths applies only to HTTP"),
+        STANDBY_ARG | STICKY_ARG if command.get_name() == START_COMMAND => {
+            Some("set standby: true or sticky: true for a listener in the file")
+        }
         PUBLIC_ARG if command.get_name() == START_COMMAND => {
             Some("set access.public: true for each listener in the file that anyone may use")
         }
@@ -297,7 +302,7 @@ pub(super) fn run<P: Platform>(
     if let CommandForm::Short = form {
         agent.options.prefer_protected_agents = true;
         agent.options.machine =
-            (!matches.contains_id(ENDPOINT_ARG)).then(endpoint_name::machine_id);
+            agent.options.host_id.filter(|_| !matches.contains_id(ENDPOINT_ARG));
     }
     if let (HTTP, CommandForm::Short) = (name, form) {
         agent.options.run = endpoint_name::describe_run(&agent);
@@ -341,6 +346,10 @@ pub(super) fn load_settings(
         added.map_err(|why| Refusal(format!("--{BASIC_AUTH_ARG}: {why}")))?;
     }
     apply_access_flags(&mut agent, name, matches)?;
+    let has_flag = |name| matches!(matches.try_get_one::<bool>(name), Ok(Some(true)));
+    let role = agent.default_role_mut();
+    role.standby |= has_flag(STANDBY_ARG);
+    role.sticky |= has_flag(STICKY_ARG);
     for route in matches.try_get_many::<String>(ROUTE_ARG).ok().flatten().unwrap_or_default() {
         agent.add_route_flag(route)?;
     }
@@ -353,7 +362,7 @@ pub(super) fn load_settings(
         }
         None => {}
     }
-    if matches!(matches.try_get_one::<bool>(SPA_ARG), Ok(Some(true))) {
+    if has_flag(SPA_ARG) {
         agent.set_spa()?;
     }
     public_port::apply_flag(&mut agent, matches)?;
@@ -433,6 +442,8 @@ const PUBLIC_PATHS_ARG: &str = "public-paths";
 const QUIET_ARG: &str = "quiet";
 const ROUTE_ARG: &str = "route";
 const SPA_ARG: &str = "spa";
+const STANDBY_ARG: &str = "standby";
+const STICKY_ARG: &str = "sticky";
 
 const ROUTE_HELP: &str = "\
 Send a path and everything below it to another service or to a folder, as in /api=8000. Options \

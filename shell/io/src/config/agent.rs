@@ -333,6 +333,7 @@ impl Default for Agent {
             agent: concat!("pico/", env!("CARGO_PKG_VERSION")).into(),
         };
         let mut options = Options::new(server, me, Vec::new());
+        options.host_id = Some(process::host_id());
         options.log_requests = true;
         options.memory = crate::sys::memory::default_budget();
         let logs = Logs { levels: Level::Warn.into(), ..Logs::default() };

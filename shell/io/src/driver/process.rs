@@ -8,6 +8,7 @@ use crate::sys::clock::Clock;
 use crate::sys::platform::{Platform, Signals as _};
 use crate::sys::thread::{lock, spawn};
 use crate::transport::stream::TransportFactory;
+use aws_lc_rs::digest::{SHA256, digest};
 use pico_core::host::{Address, Host, Port};
 use pico_core::id::WorkerId;
 use pico_core::{Instant, Seed};
@@ -239,6 +240,15 @@ pub fn host_name() -> Option<String> {
     #[cfg(not(unix))]
     let name = std::env::var("COMPUTERNAME").ok();
     name.filter(|name| !name.is_empty())
+}
+
+/// Returns a number that identifies this machine across restarts, and reveals none of its names.
+pub fn host_id() -> u64 {
+    // Machines can share a default host name, and clones of an image can share the system's ID.
+    let system_id = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let host_name = host_name().unwrap_or_default();
+    let hash = digest(&SHA256, format!("pico machine\n{host_name}\n{system_id}").as_bytes());
+    hash.as_ref().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Returns the range from which outgoing connections get their ports. Available only on Linux.

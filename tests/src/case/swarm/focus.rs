@@ -31,6 +31,8 @@ pub(super) enum Focus {
     Silence,
     /// One lasting fault, which the list of problems must explain (47).
     Incident,
+    /// A standby or sticky replicas, while nodes, agents and services restart (51 and 52).
+    Replicas,
 }
 
 impl Focus {
@@ -48,6 +50,7 @@ impl Focus {
             (22..30 | 36..56, true) => Self::Changes,
             (84..91, false) => Self::Incident,
             (91..100, false) => Self::Silence,
+            (_, false) if root.fork("replicas").into_rng().chance(1, 6) => Self::Replicas,
             _ => Self::Mixed,
         }
     }
@@ -55,7 +58,12 @@ impl Focus {
     /// Returns whether the load must be TCP or must be HTTP, if either.
     pub(super) const fn needs_tcp(self) -> Option<bool> {
         match self {
-            Self::Mixed | Self::Changes | Self::Shutdowns | Self::Silence | Self::Incident => None,
+            Self::Mixed
+            | Self::Changes
+            | Self::Shutdowns
+            | Self::Silence
+            | Self::Incident
+            | Self::Replicas => None,
             Self::ServiceCrashes | Self::GreedyEndpoint => Some(false),
             Self::Outage | Self::Latency => Some(true),
         }
@@ -83,6 +91,7 @@ impl Focus {
             Self::Latency => latency(case, rng),
             Self::Silence => silence(case, rng),
             Self::Incident => incident(case, rng),
+            Self::Replicas => replicas(case, rng),
         }
     }
 }
@@ -260,6 +269,32 @@ fn incident(case: &mut Case, rng: &mut Rng) {
         5 | 6 => fail(node, rng),
         _ => cut(node, next_node, Traffic::Streams),
     }];
+}
+
+fn replicas(case: &mut Case, rng: &mut Rng) {
+    let shape = &mut case.shape;
+    shape.sticky = rng.chance(2, 3);
+    shape.standby = !shape.sticky || rng.chance(1, 3);
+    shape.endpoints = 1;
+    shape.agents = 2 + rng.index(2) + usize::from(shape.sticky && shape.standby);
+    shape.clients = 4;
+    shape.private = false;
+    shape.proxy_protocol = false;
+    shape.quotas.clear();
+    case.link.loss = Chance::NEVER;
+    case.link.rate = 0;
+    case.load.requests *= 3;
+    spread_load(case);
+    for _ in 0..=rng.below(3) {
+        let When { at, lasts } = When::under_load(case, rng);
+        let who = super::host(case, &["node", "agent", "service"], rng);
+        let back = Some(lasts.min(Span::secs(10)));
+        case.faults.push(if who.starts_with("service") || rng.chance(1, 2) {
+            Fault::Crash { who, at, back, renamed: false }
+        } else {
+            Fault::Stop { who, at, back, apart: None }
+        });
+    }
 }
 
 /// Keeps the first version of any rules, because later versions would end most connections.

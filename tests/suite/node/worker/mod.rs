@@ -17,6 +17,7 @@ mod overload;
 mod passwords;
 mod precedence;
 mod quotas;
+mod replicas;
 mod shed;
 mod shortcuts;
 mod spares;

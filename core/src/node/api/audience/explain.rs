@@ -83,7 +83,10 @@ impl Query for ExplainQuery {
         let complete = |(_, mut answer, nodes): (u16, api::Address, _)| {
             let protocol = Protocol::ALL.into_iter().find(|one| one.name() == answer.protocol);
             if let Some((protocol, id)) = protocol.zip(answer.endpoint.parse().ok()) {
-                add_agent_lists(&mut answer, part.agents.of(node, &RouteKey { protocol, id }));
+                let key = RouteKey { protocol, id };
+                add_agent_lists(&mut answer, part.agents.of(node, &key));
+                answer.standby = node.routes.standbys(&key).next().is_some();
+                answer.sticky = node.routes.is_sticky(&key);
             }
             api::Address { nodes, ..answer }
         };
@@ -163,7 +166,7 @@ impl ExplainQuery {
             audience: audience.summary(),
             conditions: conditions.map(|condition| describe(condition, is_operator)).collect(),
             advice: advice(access, name, &audience).map(String::from),
-            nodes: Vec::new(),
+            ..api::Address::default()
         };
         (Restriction::to_bits(&audience.restrictions()), answer)
     }

@@ -25,7 +25,7 @@ pub(in crate::node) trait AgentProtection {
     /// Iterates over the endpoints for which this node advertises credentials or outranked agents.
     fn advertised_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
-    /// Iterates over the endpoints that have a local tunnel outranked because it is less protected.
+    /// Iterates over the endpoints with a local tunnel that a better protected agent outranks.
     fn outranked_keys(&self) -> Box<dyn Iterator<Item = &RouteKey> + '_>;
 
     /// Iterates over the endpoints that have an undeclared tunnel that a declared one outranks.

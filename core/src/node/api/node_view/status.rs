@@ -3,6 +3,7 @@
 use super::{NodeView, Readiness};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::basics::varint::to_u64;
 use crate::cluster::api::problems::Problem;
 use crate::cluster::api::status::{EndpointRow, Links, Node, Place};
 use crate::cluster::gossip::directory::Replica;
@@ -135,15 +136,19 @@ impl NodeView<'_> {
             upstreams: 0,
             unavailable: 0,
             ejected: 0,
+            standby: 0,
         };
         for upstream in self.routes.upstreams(endpoint) {
             let upstreams = u64::from(upstream.weight);
             let avoided = self.health.avoided_upstreams(self.now, self.routes, endpoint, *upstream);
+            let standbys = self.routes.standbys(endpoint);
+            let standby = to_u64(standbys.filter(|route| route.target == upstream.place).count());
             match upstream.place {
                 Target::Tunnel { .. } => {
                     local.upstreams += upstreams;
                     local.unavailable += avoided.unavailable;
                     local.ejected += avoided.ejected;
+                    local.standby += standby;
                 }
                 Target::Node(instance) => {
                     // Skip a node that is no longer a peer: its routes are about to be removed.
@@ -155,6 +160,7 @@ impl NodeView<'_> {
                         upstreams,
                         unavailable: avoided.unavailable,
                         ejected: avoided.ejected,
+                        standby,
                     });
                 }
             }
@@ -169,6 +175,8 @@ impl NodeView<'_> {
             upstreams: places.iter().map(|place| place.upstreams).sum(),
             unavailable: places.iter().map(|place| place.unavailable).sum(),
             ejected: places.iter().map(|place| place.ejected).sum(),
+            standby: places.iter().map(|place| place.standby).sum(),
+            sticky: self.routes.is_sticky(endpoint),
             nodes: places.iter().take(LISTED_NODES_MAX).map(|place| place.node.clone()).collect(),
             nodes_total: places.len(),
         };

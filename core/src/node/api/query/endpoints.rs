@@ -84,6 +84,7 @@ impl Query for EndpointQuery {
             nodes_total: row.nodes_total,
             places,
             fixed_ports,
+            sticky: row.sticky,
         }))
     }
 }

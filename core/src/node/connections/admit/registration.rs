@@ -12,6 +12,7 @@ use crate::protocols::colleagues::Colleagues;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
 use crate::protocols::protection::{self, Declaration, Protection, SharingTerms};
+use crate::protocols::replica::Replica;
 use crate::protocols::resume::handshake::{Digest, DurationHeaderName, Secret};
 use crate::protocols::tcp::{PRIVATE_REGISTRATION_SUFFIX, REGISTRATION_SUFFIX};
 use crate::protocols::tunnel::node;
@@ -118,6 +119,7 @@ impl Admission {
             declaration,
             sharing: SharingTerms::from_headers(&request.head.fields),
             instance: agent_report.instance,
+            replica: Replica::from_headers(&request.head.fields),
             wants_access_reports,
             ..TunnelState::default()
         };

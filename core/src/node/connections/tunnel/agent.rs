@@ -247,6 +247,8 @@ impl AgentConnection {
             peer: self.peer.to_string(),
             subject: (!subject.is_empty()).then(|| subject.into()),
             paused: registration.paused,
+            standby: registration.origin.state.role().standby,
+            sticky: registration.origin.state.role().sticky,
             state: state.name().into(),
             shortcut: registration.bypassed_node.map(|_| "direct".into()),
             agent: status::Agent { id: agent.id.clone(), software: agent.agent.clone() },

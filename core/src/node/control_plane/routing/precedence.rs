@@ -414,7 +414,9 @@ impl Precedence {
         let others = routes.upstreams(key).iter().filter(|upstream| upstream.place != target);
         let agents = others.filter_map(|other| self.terms(other.place));
         let mut peers = agents.filter(|agent| {
-            agent.protection == this.protection && agent.declaration == this.declaration
+            agent.protection == this.protection
+                && agent.declaration == this.declaration
+                && !agent.role().standby
         });
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
     }
@@ -438,24 +440,28 @@ impl Precedence {
         outranked.chain(upstreams).chain(shortcuts).collect()
     }
 
-    /// Returns the part of a report that describes the other agents of an endpoint.
+    /// Returns the part of a report that describes the other agents of an endpoint. A standby does
+    /// not count, because it takes no calls from the others.
     fn other_agents_report(
         &self,
         routes: &Routes,
         key: &RouteKey,
         upstreams: &[Target],
     ) -> AccessReport {
+        let route = routes.route(key);
         let mut nodes = BTreeSet::new();
         // A node whose tunnels are outranked is no upstream, but advertises a protection.
-        for (target, advertisement) in routes.route(key).advertisements {
+        for (target, advertisement) in route.advertisements {
             if let Target::Node(instance) = target
                 && advertisement.protection.is_some()
+                && !advertisement.is_standby()
             {
                 nodes.insert(*instance);
             }
         }
         let mut agents = BTreeSet::new();
-        for target in upstreams {
+        for target in upstreams.iter().filter(|target| !route.advertisement(**target).is_standby())
+        {
             match target {
                 Target::Node(instance) => nodes.insert(*instance),
                 Target::Tunnel { .. } => {

@@ -10,7 +10,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::directory::{Op, Replica};
 use crate::protocols::protection::{Declaration, Protection};
-use crate::routing::{Advertisement, AgentDistance, EndpointId, Peers, RouteKey};
+use crate::routing::{Advertisement, AgentDistance, EndpointId, Peers, Roles, RouteKey};
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
 
@@ -61,6 +61,11 @@ const FIELDS: &[Field] = &[
         read: |to, weight| {
             to.declaration = decode_weight(&DECLARATIONS, weight, Some(Declaration::Public));
         },
+    },
+    Field {
+        prefix: "~ro.",
+        write: |from| encode_as_weight(&ROLES, from.roles),
+        read: |to, weight| to.roles = decode_weight(&ROLES, weight, Some(Roles::WithPrimary)),
     },
 ];
 
@@ -195,6 +200,7 @@ fn decode_weight<T: Copy>(all: &[T], weight: u8, unknown: Option<T>) -> Option<T
 const KEY_BYTES_MAX: usize = 124;
 const PROTECTIONS: [Protection; 4] =
     [Protection::Unspecified, Protection::Password, Protection::Exclusive, Protection::Filtered];
+const ROLES: [Roles; 2] = [Roles::WithPrimary, Roles::OnlyStandby];
 const DECLARATIONS: [Declaration; 3] =
     [Declaration::Networks, Declaration::Public, Declaration::PortWithNetworks];
 
@@ -267,6 +273,7 @@ mod tests {
             (declaration(Declaration::Networks), "~to.a", 1),
             (declaration(Declaration::Public), "~to.a", 2),
             (declaration(Declaration::PortWithNetworks), "~to.a", 3),
+            (entry("a", |to| to.roles = Some(Roles::OnlyStandby)), "~ro.a", 2),
         ] {
             let mut written = ops(&entry);
             written.retain(|op| op.weight > 0);

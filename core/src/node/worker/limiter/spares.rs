@@ -131,6 +131,7 @@ fn need(worker: &Occupancy<'_>, tunnel: &TunnelProfile) -> Need {
         if let Target::Node(node) = upstream.place
             && worker.router.nodes().is_healthy(node, worker.io.now())
             && route.advertisement(upstream.place).can_replace(&tunnel.state)
+            && worker.router.routes().keeps_clients(&tunnel.key, &tunnel.state, upstream.place)
         {
             if tunnel.is_shortcut || rank(&tunnel.key.id, node) > own_rank {
                 return Need::Spare;

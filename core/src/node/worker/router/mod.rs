@@ -3,13 +3,15 @@
 //! The router owns the routes and every signal about their targets, so a new routing signal goes
 //! here. [`usability`] answers how usable each target is. [`Router::choose`] uses that answer for
 //! ordinary calls, for resumptions and in the search for a UDP session. [`rescue`] uses it for the
-//! calls that already wait at a silent target.
+//! calls that already wait at a silent target. [`replicas`] limits the choice for an endpoint with a
+//! standby or a sticky agent.
 
 mod flow_moves;
 mod health;
 mod nodes;
 mod outcome;
 mod pings;
+mod replicas;
 mod rescue;
 mod second_attempts;
 mod selection;
@@ -27,6 +29,7 @@ use crate::basics::seed::Rng;
 use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::colleagues::is_guest_call;
+use crate::protocols::replica::Recipient;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{
     EjectionChange, FailedAttempt, Failure, HEADER, LoadTag, Loads, Peers, Protocol, RouteKey,
@@ -36,6 +39,7 @@ use flow_moves::FlowMoves;
 use health::{Health, WatchedChoice};
 use nodes::Nodes;
 use pings::{Ping, Pings, Purpose};
+use replicas::Group;
 use rescue::Suspects;
 use second_attempts::SecondAttempts;
 use selection::Selection;
@@ -80,6 +84,8 @@ pub(super) struct Attempt {
     pub(super) refusals: u8,
     /// The targets that would refuse the call again.
     pub(super) refused_at: Vec<FailedAttempt>,
+    /// Why the previous attempt failed, if this is a retry.
+    pub(super) previous_failure: Option<Reason>,
     /// If the previous attempt was lost on a shortcut, the node that the shortcut bypassed.
     pub(super) lost_shortcut_to: Option<InstanceId>,
 }
@@ -198,11 +204,25 @@ impl Router {
                 may_wait = false;
             }
         }
-        if let Some(choice) = selection.balance(pending, attempt, &ranking, link_rtt, rng) {
+        let mut group = None;
+        if let Some(listed) = self.routes.replicas(&pending.endpoint) {
+            group = Group::choose(listed, pending, &mut attempt, &signals, may_wait);
+            if group.is_none() {
+                return decision;
+            }
+        } else if has_waited || pending.tried.is_some() {
+            // The endpoint's last standby or sticky agent may have left since the previous attempt.
+            Recipient::remove_header(&mut pending.head.fields);
+        }
+        let group = group.as_ref();
+        if let Some(choice) = selection.balance(pending, attempt, group, &ranking, link_rtt, rng) {
             let destination = selection.destination(&pending.endpoint, &choice, &ranking, rng);
             if is_unreachable(destination.target) {
                 decision.verdict = Verdict::NoUpstream;
                 return decision;
+            }
+            if let Some(group) = group.filter(|_| !is_forwarded) {
+                group.recipient_at(destination.target, rng).write_header(&mut pending.head.fields);
             }
             add_endpoint_header(pending, destination.target);
             decision.verdict = Verdict::Send(destination);

@@ -19,9 +19,13 @@ use crate::basics::time::Instant;
 use crate::node::message::{CallId, PendingCall};
 use crate::node::worker::connections::Connections;
 use crate::node::worker::links::Links;
+use crate::protocols::head::RequestHead;
+use crate::protocols::replica::Replica;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, RoutingResult};
-use crate::routing::{FailedAttempt, Failure, Protocol, RouteKey, Target, Upstream};
+use crate::routing::{
+    Condition, FailedAttempt, Failure, Protocol, RouteKey, Target, Upstream, replicas_at,
+};
 
 /// The calls whose target was silent in the last sweep.
 #[derive(Debug)]
@@ -218,8 +222,10 @@ impl Router {
             return calls;
         }
         let mut add_if_silent = |id, endpoint: &RouteKey, target| {
+            let request = worker.conns.call(id).and_then(Call::attempt);
             if matches!(target, Target::Node(node) if self.nodes.is_silent(node))
                 || self.routes.route(endpoint).advertisement(target).is_silent()
+                || request.is_some_and(|(head, _)| self.is_recipient_silent(endpoint, target, head))
             {
                 calls.push((id, endpoint.clone(), target));
             }
@@ -233,6 +239,14 @@ impl Router {
             add_if_silent(id, endpoint, target);
         }
         calls
+    }
+
+    /// Returns whether a request is bound to a silent replica of a node whose other replicas respond.
+    fn is_recipient_silent(&self, endpoint: &RouteKey, target: Target, head: &RequestHead) -> bool {
+        let Some(listed) = self.routes.replicas(endpoint) else { return false };
+        let recipient = Replica::from_headers(&head.fields);
+        let mut routes = replicas_at(listed, target).iter();
+        routes.any(|route| Some(route.replica) == recipient && route.condition == Condition::Silent)
     }
 
     /// Starts the second attempt of a request that waits at `first`, if a responsive upstream exists.
@@ -263,7 +277,10 @@ impl Router {
         let target = destination.target;
         let route = self.routes.route(&endpoint);
         let signals = Signals { now, is_forwarded, nodes: &self.nodes, loads: &self.loads, route };
-        if !signals.usability(Upstream { place: target, weight: 1 }).reaches_service() {
+        // The events of the two attempts are told apart by their targets.
+        if target == first
+            || !signals.usability(Upstream { place: target, weight: 1 }).reaches_service()
+        {
             return None;
         }
         let result = RoutingResult {

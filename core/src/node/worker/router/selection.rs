@@ -1,6 +1,7 @@
 //! Selects one of a call's upstreams, given the usability and the rank of each.
 
 use super::health::{Ranking, WatchedChoice};
+use super::replicas::Group;
 use super::usability::Signals;
 use super::{Attempt, Destination};
 use crate::basics::id::InstanceId;
@@ -24,8 +25,8 @@ pub(super) struct Selection<'a> {
 pub(super) struct Choice {
     upstream: Upstream,
     load_tag: LoadTag,
-    /// Whether the endpoint has other upstreams.
-    has_alternative: bool,
+    /// Whether the result of the attempt can show that the upstream is worse than others.
+    is_comparable: bool,
     /// Whether the client is bound to the upstream.
     is_sticky: bool,
     /// Whether a shortcut may carry the call instead of the link to the upstream.
@@ -33,13 +34,14 @@ pub(super) struct Choice {
 }
 
 impl Selection<'_> {
-    /// Chooses an upstream from the best tier of `ranking` that has one for the call. `link_rtt`
-    /// returns the round-trip time that the link to a node has measured.
+    /// Chooses an upstream from the best tier of `ranking` that has one for the call, and from
+    /// `group` if there is one. `link_rtt` returns the round-trip time of the link to a node.
     #[inline]
     pub(super) fn balance(
         &self,
         pending: &PendingCall,
         attempt: Attempt,
+        group: Option<&Group>,
         ranking: &Ranking,
         link_rtt: impl Fn(InstanceId) -> Option<Duration>,
         rng: &mut Rng,
@@ -47,8 +49,9 @@ impl Selection<'_> {
         let Attempt { has_waited, refusals, mut refused_at, .. } = attempt;
         let PendingCall { endpoint, head, tried, .. } = pending;
         let loads = self.signals.loads;
-        let upstreams = self.signals.route.upstreams;
-        let has_alternative = upstreams.len() > 1;
+        let all = self.signals.route.upstreams;
+        let has_alternative = all.len() > 1;
+        let upstreams = group.map_or(all, |group| group.upstreams.as_slice());
         let profile = has_alternative.then(|| loads.profile(endpoint, head));
         let distances =
             if has_alternative { self.distances(link_rtt) } else { Distances::default() };
@@ -56,7 +59,7 @@ impl Selection<'_> {
         // is available.
         let client = head.fields.get(rules::CONNECTION_ID_HEADER);
         // Only the first attempt of a call that any agent may serve can take a substitute.
-        let may_substitute = client.is_none() && tried.is_none() && !has_waited;
+        let may_substitute = client.is_none() && group.is_none() && tried.is_none() && !has_waited;
         let last_resorts = self.last_resort_upstreams(pending, may_substitute);
         let selector = Selector {
             loads,
@@ -98,11 +101,15 @@ impl Selection<'_> {
             found = find(&[]);
         }
         let upstream = found?;
+        // The failures of some of a node's replicas say nothing about the node as a whole.
+        let is_whole = group.is_none_or(|group| {
+            group.upstreams.iter().any(|one| one.place == upstream.place && all.contains(one))
+        });
         Some(Choice {
             upstream,
             load_tag: LoadTag::new(endpoint, upstream.place, profile),
-            has_alternative,
-            is_sticky: client.is_some(),
+            is_comparable: has_alternative && is_whole,
+            is_sticky: client.is_some() || group.is_some_and(Group::has_one_replica),
             may_substitute: may_substitute && endpoint.protocol == Protocol::Http,
         })
     }
@@ -116,10 +123,10 @@ impl Selection<'_> {
         ranking: &Ranking,
         rng: &mut Rng,
     ) -> Destination {
-        let Choice { upstream, load_tag, has_alternative, is_sticky, may_substitute } = *choice;
+        let Choice { upstream, load_tag, is_comparable, is_sticky, may_substitute } = *choice;
         let shortcut =
             if may_substitute { self.shortcut(endpoint, upstream, ranking, rng) } else { None };
-        let is_watched = has_alternative || shortcut.is_some();
+        let is_watched = is_comparable || shortcut.is_some();
         Destination {
             target: shortcut.map_or(upstream.place, |(target, _)| target),
             bypassed_node: shortcut.map(|(_, node)| node),

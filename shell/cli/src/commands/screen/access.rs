@@ -26,7 +26,15 @@ pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<S
     if access.restrictions.contains(&Restriction::PublicPaths) {
         lines.push(format!("Public     {name}the server does not protect some paths"));
     }
-    if access.shared && !access.outranked {
+    if access.outranked {
+        return lines;
+    }
+    if access.role.standby {
+        lines.push(format!("Standby    {name}serves only while no other agent can"));
+    }
+    if access.role.sticky {
+        lines.push(format!("Sticky     {name}each client address stays with one agent"));
+    } else if access.shared {
         lines.push(format!("Shared     {name}{SHARED_ENDPOINT_MESSAGE}"));
     }
     lines
@@ -86,4 +94,5 @@ const COLLEAGUES_REFUSED_MESSAGE: &str =
     " (refused by the endpoint's rule, or by a node that is too old)";
 const VARIES_BY_AGENT_MESSAGE: &str = "depends on the agent; for this one: ";
 const SHARED_ENDPOINT_MESSAGE: &str = "another agent also serves this name, and may accept other \
-    clients or passwords; unless that is intended, stop it or choose another name";
+    clients or passwords; unless that is intended, stop it or choose another name; an app with \
+    sessions needs --sticky or --standby";

@@ -66,6 +66,8 @@ pub(super) fn access_event(endpoint: &str, service: &str, access: &ListenerAcces
         "shared": shared,
         "standby": outranked,
         "takes_over": takes_over,
+        "role": if access.role.standby { "standby" } else { "primary" },
+        "sticky": access.role.sticky,
     });
     with_timestamp(listener_event("access", endpoint, service, fields))
 }

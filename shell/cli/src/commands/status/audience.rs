@@ -44,6 +44,12 @@ fn describe(address: &Address, names_nodes: bool) -> String {
     if address.conditions.is_empty() {
         lines.push(("because", "no restriction of a rule or an agent applies".into()));
     }
+    if address.sticky {
+        lines.push(("routing", "each client address stays with one replica (--sticky)".into()));
+    }
+    if address.standby {
+        lines.push(("routing", "a standby serves while no other agent can (--standby)".into()));
+    }
     lines.extend(address.advice.clone().map(|advice| ("remedy", advice)));
     format_key_values(&lines, terminal_width())
 }

@@ -80,8 +80,9 @@ pub(super) fn format_endpoints(
             let url = known.and_then(|endpoint| endpoint.urls.first().cloned()).unwrap_or_default();
             let access = known.map(endpoint_access::audience).unwrap_or_default();
             let endpoint = with_protocol(row.endpoint, Some(&row.protocol));
-            let endpoint =
-                endpoint + &problem + &format_avoided_upstreams(row.unavailable, row.ejected);
+            let sticky = if row.sticky { " (sticky)" } else { "" };
+            let avoided = format_avoided_upstreams(row.standby, row.unavailable, row.ejected);
+            let endpoint = endpoint + sticky + &problem + &avoided;
             table.add_row([endpoint, row.upstreams.to_string(), nodes, url, access]);
         }
         Pagination { total: found.total, next_cursor: found.next, complete: true }
@@ -102,12 +103,15 @@ pub(super) fn format_endpoint(
         let id = &found.endpoint;
         let protocol = &found.protocol;
         lines = reach.get(id, protocol).map(endpoint_access::detail_lines).unwrap_or_default();
+        if found.sticky {
+            lines.push(("routing", "each client address stays with one replica".into()));
+        }
         let state = endpoint_problem(problems, id, protocol);
         note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
         for target in found.places {
             let node = mark_local_node(target.node, target.this);
-            let state =
-                target.state + &format_avoided_upstreams(target.unavailable, target.ejected);
+            let state = target.state
+                + &format_avoided_upstreams(target.standby, target.unavailable, target.ejected);
             table.add_row([node, state, target.upstreams.to_string()]);
         }
         Pagination { total: found.nodes_total, next_cursor: None, complete: true }
@@ -162,6 +166,8 @@ pub(super) fn format_tunnels(
             table.add_row([
                 with_protocol(tunnel.endpoint, Some(&tunnel.protocol))
                     + &shortcut.unwrap_or_default()
+                    + if tunnel.standby { " (standby)" } else { "" }
+                    + if tunnel.sticky { " (sticky)" } else { "" }
                     + &state.unwrap_or_default(),
                 tunnel.id,
                 tunnel.agent.id,
@@ -227,8 +233,9 @@ pub(super) fn with_protocol(endpoint: String, protocol: Option<&str>) -> String 
 }
 
 /// Formats the numbers of avoided upstreams as in ` (1 unavailable)`, or as nothing if both are 0.
-fn format_avoided_upstreams(unavailable: u64, ejected: u64) -> String {
-    let text = format_counts([("unavailable", unavailable), ("ejected", ejected)]);
+fn format_avoided_upstreams(standby: u64, unavailable: u64, ejected: u64) -> String {
+    let text =
+        format_counts([("standby", standby), ("unavailable", unavailable), ("ejected", ejected)]);
     if text.is_empty() { text } else { format!(" ({text})") }
 }
 

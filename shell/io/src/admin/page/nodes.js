@@ -117,7 +117,7 @@ const NODE_LISTS = {
     "Tunnels",
     [
       { label: "Endpoint", cell: (one) => endpointLink(one.endpoint, one.protocol) },
-      { label: "State", cell: (one) => badge(one.state ?? (one.paused ? "paused" : "available")) },
+      { label: "State", cell: (one) => [badge(one.state ?? (one.paused ? "paused" : "available")), detail(one.standby && "standby"), detail(one.sticky && "sticky")] },
       {
         label: "Tunnel",
         cell: (one) => [one.id, detail(one.shortcut && `${one.shortcut} shortcut`)],
@@ -140,6 +140,7 @@ const NODE_LISTS = {
           count(one.upstreams),
           " ",
           h("span", { class: "warn" }, tally(one, ["unavailable", "ejected"])),
+          detail(one.standby > 0 && `${one.standby} standby`),
         ],
       },
       { label: "Nodes", cell: (one) => commaList(one.nodes, one.nodes_total) },

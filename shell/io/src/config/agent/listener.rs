@@ -8,7 +8,7 @@ use super::{Agent, Folder, HttpVersion};
 use crate::config::Refusal;
 use crate::parse::config_error::ConfigError;
 use crate::transport::tls::ClientTls;
-use pico_core::agent::{BackendOptions, HostHeader, ListenerOptions, TcpOptions};
+use pico_core::agent::{BackendOptions, HostHeader, ListenerOptions, ReplicaRole, TcpOptions};
 use pico_core::internal::agent::{ForwardedHost, HeaderRules, ProxyProtocol};
 use std::time::Duration;
 
@@ -29,6 +29,7 @@ pub(crate) struct ListenerSettings {
     pub(super) access: ServiceAccess,
     pub(super) spa: bool,
     pub(super) public_port: PortRequest,
+    pub(super) role: ReplicaRole,
 }
 
 /// What a listener forwards to.
@@ -57,9 +58,11 @@ impl ListenerSettings {
             access,
             spa: _,
             public_port,
+            role,
         } = self;
         listener.public = access.public;
         listener.public_port = *public_port != PortRequest::Off;
+        listener.role = *role;
         listener.retry_for = *retry_for;
         listener.headers.clone_from(headers);
         match target {
@@ -99,6 +102,7 @@ impl ListenerSettings {
             access: _,
             spa: _,
             public_port: _,
+            role: _,
         } = self;
         backend.host_header.clone_from(host_header);
         backend.forwarded_host = *forwarded_host;
@@ -108,6 +112,11 @@ impl ListenerSettings {
 }
 
 impl Agent {
+    /// Returns the role of the listeners that are set next.
+    pub const fn default_role_mut(&mut self) -> &mut ReplicaRole {
+        &mut self.defaults.role
+    }
+
     /// Adds a listener that so far has its endpoint, service and rule. The errors are about its
     /// `tls` keys, and lack that prefix.
     pub(super) fn add_listener(

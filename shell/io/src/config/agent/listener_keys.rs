@@ -113,6 +113,14 @@ const ROWS: &[ListenerKey] = &[
         )
         .store(|l, text| parse_duration_or_off(text).map(|found| l.retry_for = found))
         .place(Forwarding, &[Http, Tcp, Udp], &[Agent, Listener, Route]),
+    key("standby", "true|false", "false")
+        .help("Serve only while the endpoint has no other usable agent")
+        .store(|l, text| flag(text).map(|found| l.role.standby = found))
+        .place(Forwarding, &[Http, Folder, Tcp, Udp], &[Agent, Listener]),
+    key("sticky", "true|false", "false")
+        .help("Send all requests from one client address to the same agent of the endpoint")
+        .store(|l, text| flag(text).map(|found| l.role.sticky = found))
+        .place(Forwarding, &[Http, Folder, Tcp, Udp], &[Agent, Listener]),
     key("tls.insecure-skip-verify", "true|false", "false")
         .help(
             "Do not verify the certificates of https:// services. Insecure: use only for \
