@@ -55,10 +55,12 @@ impl LocalNode {
     /// Reads a file. Environment variables override it, as they do for `pico server`.
     fn read(path: &Path) -> Result<Self, Refusal> {
         let (server, settings) = SERVER_KEYS.parse(config_sources(path)?)?;
-        // The packaged unit starts the server in the directory of its configuration.
-        let system = path.parent().filter(|directory| *directory == Path::new(SYSTEM_DIRECTORY));
-        let working_directory = system.map(Path::to_owned).unwrap_or_default();
-        Ok(Self { config_path: path.to_owned(), server, settings, working_directory })
+        Ok(Self {
+            config_path: path.to_owned(),
+            server,
+            settings,
+            working_directory: PathBuf::new(),
+        })
     }
 
     /// Validates the configuration and opens the files that it names, as `pico config check` does.
