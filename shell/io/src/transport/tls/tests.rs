@@ -5,7 +5,7 @@ use super::pair::{self, CertifiedPair};
 use super::pem::Source;
 use super::verifier::Verifier;
 use super::x509::sequence_elements;
-use super::{provider, sni_resolver::SniResolver};
+use super::{ClientTls, Profile, provider, sni_resolver::SniResolver};
 use crate::transport::stream::{Session as _, Tls};
 use bytes::BytesMut;
 use rcgen::{
@@ -187,5 +187,18 @@ fn a_rejected_crl_is_explained() {
     {
         let why = Crls::default().add(&signed(fields, &algorithm), &[]).unwrap_err();
         assert!(why.contains(cause), "{cause}: {why}");
+    }
+}
+
+#[test]
+fn client_that_omits_alerts_fails_without_sending_anything() {
+    for omits_alerts in [false, true] {
+        let settings = ClientTls { insecure: true, omits_alerts, ..ClientTls::default() };
+        let mut client = Profile::open(&settings, "pico.test").unwrap().dial();
+        client.sent(client.outbox().len());
+        // A handshake record with a message of an unknown type.
+        client.received(BytesMut::from(&[22_u8, 3, 3, 0, 4, 99, 0, 0, 0][..]));
+        assert!(client.poll().is_err());
+        assert_eq!(client.outbox().is_empty(), omits_alerts);
     }
 }
