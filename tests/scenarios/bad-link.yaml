@@ -11,7 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: [upgrade]
-warm-up: 5s
+warm-up: 3s
 heal: 90s
 faults:
   - { fault: weather, from: node-0, to: node-1, both: true, at: 10s, lasts: 60s, link: { loss: 0.5, latency: 200ms } }

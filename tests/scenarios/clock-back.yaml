@@ -11,7 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
-warm-up: 5s
+warm-up: 3s
 heal: 64s
 faults:
   - { fault: clock-back, who: node-1, at: 14s, by: 1year }

@@ -1,6 +1,6 @@
 # Sixteen nodes and forty agents start at once, with no existing cluster state. The nodes discover
 # each other through a DNS name that resolves to all of them. Later all nodes crash and must form
-# the cluster again. Each time, they refuse clients and agents until all their seeds have answered.
+# the cluster again. Each time, clients and agents wait for up to 3 s, until all seeds have answered.
 seed: 1
 shape:
   nodes: 16
@@ -16,4 +16,4 @@ load:
 heal: 60s
 faults:
   - { fault: crash, who: nodes, at: 30s, back: 2s }
-expect: { failed: 90, median: 30ms, p99: 500ms, max: 750ms }
+expect: { failed: 25, median: 30ms, p99: 3s, max: 3500ms }

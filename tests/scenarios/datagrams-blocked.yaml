@@ -11,7 +11,7 @@ load:
   every: 400ms
   body-bytes: 20000
   kinds: [upgrade]
-warm-up: 5s
+warm-up: 3s
 heal: 150s
 faults:
   - { fault: cut, from: nodes, to: nodes, both: true, only: datagrams, at: 10s, lasts: 2m }

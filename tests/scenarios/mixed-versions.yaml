@@ -12,7 +12,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
-warm-up: 5s
+warm-up: 3s
 heal: 64s
 faults:
   - { fault: intruder, who: nodes, how: future, at: 9s, lasts: 50s }

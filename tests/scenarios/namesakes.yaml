@@ -11,8 +11,8 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
-warm-up: 5s
+warm-up: 3s
 heal: 90s
 faults:
   - { fault: namesake, who: node-3, of: node-1, at: 20s, lasts: 40s }
-expect: { failed: 5, median: 30ms, p99: 500ms, max: 500ms }
+expect: { failed: 2, median: 30ms, p99: 500ms, max: 500ms }

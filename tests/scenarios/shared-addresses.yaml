@@ -11,7 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
-warm-up: 5s
+warm-up: 3s
 heal: 90s
 faults:
   - { fault: recycled, who: node-1, at: 10s, lasts: 50s }

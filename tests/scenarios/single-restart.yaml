@@ -10,4 +10,4 @@ faults:
   - { fault: stop, who: nodes, at: 18s, back: 3s }
   - { fault: stop, who: nodes, at: 32s, back: 1s }
   - { fault: stop, who: nodes, at: 44s, back: 100ms }
-expect: { failed: 75, median: 30ms, p99: 12s, max: 12s }
+expect: { failed: 72, median: 30ms, p99: 12s, max: 12s }

@@ -11,7 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
-warm-up: 5s
+warm-up: 3s
 heal: 90s
 faults:
   - { fault: pause, who: node-2, at: 20s, lasts: 20s }

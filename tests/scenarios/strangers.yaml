@@ -11,7 +11,7 @@ load:
   every: 200ms
   body-bytes: 20000
   kinds: []
-warm-up: 5s
+warm-up: 3s
 heal: 74s
 faults:
   - { fault: intruder, who: nodes, how: replay, at: 9s, lasts: 60s }

@@ -68,8 +68,10 @@ fn check_intruder_effect(run: &Run, one: &Gossiper<'_>) -> Result<(), String> {
     let strangers = |fault: &Fault| matches!(fault, Fault::Intruder { .. });
     let alone = run.case.faults.iter().all(strangers) && link.loss.millionths() == 0;
     let me = one.gossip.me();
-    let Counts { suspicions, deaths, .. } = one.gossip.counts();
-    let fine = me.incarnation == 0 && suspicions == 0 && deaths == 0;
+    let Counts { suspicions, deaths, refuted, .. } = one.gossip.counts();
+    // A node announces its generation once, when it becomes ready.
+    let announcements = u64::from(one.gossip.is_ready() && !run.case.shape.gossip_only);
+    let fine = me.incarnation <= announcements && refuted == 0 && suspicions == 0 && deaths == 0;
     if alone && link.rate == 0 && run.phase < Phase::Stopping && !fine {
         return Err(format!(
             "intruders alone changed the node's state to {me:?}, {:?}",
