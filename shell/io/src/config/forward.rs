@@ -143,7 +143,7 @@ impl Forward {
     }
 
     /// Returns the name to try if the server refuses `endpoint`.
-    pub fn full_name(&self, endpoint: &EndpointId) -> Option<EndpointId> {
+    fn full_name(&self, endpoint: &EndpointId) -> Option<EndpointId> {
         let token = self.token.as_deref().filter(|_| self.accepts_short_names);
         parse_tcp_endpoint(&full_name(token, endpoint.as_str())?).ok()
     }

@@ -28,9 +28,8 @@ pub fn listening(endpoint: &EndpointId, addresses: &[SocketAddr]) {
     }
 }
 
-/// Logs an event of the forwarder for `endpoint`, which connects to `server`. `full_name` is as
-/// in [`name_hint`].
-pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, report: &Report) {
+/// Logs an event of the forwarder for `endpoint`, which connects to `server`.
+pub fn report(endpoint: &EndpointId, server: &str, report: &Report) {
     match report {
         Report::Opened(peer) => info!(target: REQUEST, %endpoint, %peer, "connection opened"),
         Report::Suspended(peer, failure) => {
@@ -46,7 +45,7 @@ pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, repo
                 info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
                 return;
             };
-            let why = describe_failure(failure, server) + &name_hint(failure, full_name);
+            let why = describe_failure(failure, server);
             if matches!(failure, Failure::Canceled | Failure::Reset(Reason::ServiceReset)) {
                 info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
             } else {
@@ -105,23 +104,6 @@ pub fn describe_failure(failure: &Failure, server: &str) -> String {
         Failure::Canceled => "the client reset the connection".into(),
         Failure::Stopped => "the connection was still open at the end of grace-period".into(),
         Failure::Overloaded => "too many connections are open on this port".into(),
-    }
-}
-
-/// Returns a suffix that suggests `full_name`, the endpoint's name with the user's prefix, if a
-/// wrong name can have caused the failure.
-pub fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
-    let (Failure::Refused { body, .. }, Some(name)) = (failure, full_name) else {
-        return String::new();
-    };
-    match serde_json::from_slice(body) {
-        Ok(ErrorBody { code, .. }) if code == "no_upstream" => {
-            format!("; its agent is offline, unless you mean your own endpoint {name}")
-        }
-        Ok(ErrorBody { code, error }) if code == "forbidden" && !error.contains("not shared") => {
-            format!("; if you mean your own endpoint {name}, check its agent")
-        }
-        Ok(_) | Err(_) => String::new(),
     }
 }
 

@@ -59,11 +59,10 @@ impl BoundPorts {
                     bound.iter().map(TcpListener::local_addr).collect::<io::Result<_>>()?;
                 let mut driver = forwarder::<P>(&config, &endpoint, (&mailboxes, me), bound)?;
                 log::forward::listening(&endpoint, &addresses);
-                let full_name = config.full_name(&endpoint).map(|name| name.to_string());
                 tasks.push(Box::pin(poll_fn(move |cx| {
                     let result = Pin::new(&mut driver).poll(cx);
                     while let Some(report) = driver.host_mut().poll_report() {
-                        log::forward::report(&endpoint, full_name.as_deref(), server, &report);
+                        log::forward::report(&endpoint, server, &report);
                     }
                     log::flush();
                     result

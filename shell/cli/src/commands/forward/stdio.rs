@@ -60,11 +60,7 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
         Ok(()) if is_written => return Ok(()),
         Ok(()) | Err(forward::Failure::Canceled) => "standard input or output failed".into(),
         Err(forward::Failure::Stopped) => "the client exited during an outage".into(),
-        Err(failure) => {
-            let full_name = config.full_name(endpoint).map(|name| name.to_string());
-            log::forward::describe_failure(&failure, &config.server_name())
-                + &log::forward::name_hint(&failure, full_name.as_deref())
-        }
+        Err(failure) => log::forward::describe_failure(&failure, &config.server_name()),
     };
     Err(io::Error::other(format!("{endpoint}: {}", log::escape(&why))).into())
 }
