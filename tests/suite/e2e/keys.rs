@@ -78,8 +78,15 @@ fn requests_cross_encrypted_links(on: Pair) {
     }
 }
 
-/// The response of a node that has not received the rules of its cluster.
-const NOT_JOINED: (u16, &str) = (503, "overloaded");
+/// Asserts that a node lacks the cluster's rules and routes. Its proxy port would hold a request.
+#[track_caller]
+fn assert_not_joined(node: &Server) {
+    let get = |path| Client::connect(node.admin).call("GET", path, "", "");
+    assert_eq!(get("/ready").status, 503);
+    let endpoints = get("/status/endpoints");
+    assert_eq!(endpoints.status, 200);
+    assert!(!endpoints.text().contains("\"web\""), "{}", endpoints.text());
+}
 
 fn node_with_a_different_key_cannot_join_and_logs_why(on: Pair) {
     let service = Service::start("secret");
@@ -89,8 +96,7 @@ fn node_with_a_different_key_cannot_join_and_logs_why(on: Pair) {
     let mut other = start(on.agent, "n2", &[TWO], &[&first]);
     distrusts(&mut other.process, "the peer aborted the handshake");
     distrusts(&mut first.process, "cluster.keys and cluster.name match");
-    let got = other.client().call("GET", "/", "web", "");
-    assert_eq!((got.status, &*got.code()), NOT_JOINED);
+    assert_not_joined(&other);
 }
 
 fn nodes_with_and_without_keys_cannot_join_each_other(on: Pair) {
@@ -100,13 +106,11 @@ fn nodes_with_and_without_keys_cannot_join_each_other(on: Pair) {
     wait_until_served(first.proxy, "web");
     let plain = start(on.agent, "n2", &[], &[&first]);
     distrusts(&mut first.process, "the peer sent unencrypted data");
-    let got = plain.client().call("GET", "/", "web", "");
-    assert_eq!((got.status, &*got.code()), NOT_JOINED);
+    assert_not_joined(&plain);
     // A node with keys cannot join a node without keys either.
     let mut keyed = start(on.server, "n3", &[ONE], &[&plain]);
     distrusts(&mut keyed.process, "the peer sent unencrypted data");
-    let got = keyed.client().call("GET", "/", "web", "");
-    assert_eq!((got.status, &*got.code()), NOT_JOINED);
+    assert_not_joined(&keyed);
 }
 
 /// A node together with its agent and service.
