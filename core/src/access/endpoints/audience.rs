@@ -137,7 +137,7 @@ impl<'a> Audience<'a> {
         Restriction::ALL.iter().copied().filter(applies).collect()
     }
 
-    /// Returns the first condition that keeps the shortest path of a pattern from being public.
+    /// Returns the first condition that keeps a typical path of a pattern from being public.
     pub(super) fn gate_at(&self, path: &PathPattern) -> Option<&Condition<'a>> {
         let head = path.sample_request();
         self.conditions.iter().find(|condition| {
@@ -162,7 +162,7 @@ impl<'a> Audience<'a> {
                 condition.scope.public_paths
             }
         });
-        let unlisted = PathPattern::parse(UNLISTED_PATH);
+        let unlisted = PathPattern::parse("/*");
         unlisted.iter().chain(listed).any(|path| self.gate_at(path).is_none())
     }
 
@@ -396,8 +396,6 @@ pub(crate) fn is_allowlist(networks: &[IpNet]) -> bool {
     !networks.is_empty() && networks.iter().all(|network| network.prefix_len() > 0)
 }
 
-/// Stands for the paths that no list names, such as most of those outside of `protected-paths`.
-const UNLISTED_PATH: &str = "/any-other-path";
 /// The length from which the comparison with a denylist is remembered.
 const LONG_LIST: usize = 64;
 

@@ -28,9 +28,11 @@ impl PathPattern {
         String::from_utf8_lossy(&self.prefix).into_owned() + if self.is_exact { "" } else { "*" }
     }
 
-    /// Returns a request for the shortest path that the pattern matches.
+    /// Returns a request that the pattern matches, and that no narrower pattern is likely to match.
     pub(super) fn sample_request(&self) -> RequestHead {
-        RequestHead::new(Method::GET, &self.prefix, Fields::new())
+        let rest = if self.is_exact { "" } else { "any-other-path" };
+        let path = [self.prefix.as_slice(), rest.as_bytes()].concat();
+        RequestHead::new(Method::GET, &path, Fields::new())
     }
 
     /// Returns the normalized path, and whether it must match exactly.

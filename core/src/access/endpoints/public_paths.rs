@@ -40,8 +40,9 @@ fn explain(rule: &Rule, audience: &Audience<'_>, path: &PathPattern) -> Option<S
     };
     let cause = match (gate.requirement, is_own) {
         (Requirement::Networks(_), true) => format!(
-            "public-paths does not lift networks; to admit any address, use --open-paths '{path}' \
-             (the key open-paths) instead"
+            "public-paths does not lift networks; to admit any address, use --open-paths '{}' \
+             (the key open-paths) instead",
+            flag_value(&rule.public_paths)
         ),
         (Requirement::Networks(_), false) => format!(
             "{name} allows only some networks; add the path to its open-paths, or stop inheriting it"
@@ -50,4 +51,10 @@ fn explain(rule: &Rule, audience: &Audience<'_>, path: &PathPattern) -> Option<S
         _ => format!("{name} requires credentials"),
     };
     Some(format!("the path {path} is not public, because {cause}"))
+}
+
+/// Formats paths for use between single quotes in a shell.
+fn flag_value(paths: &[PathPattern]) -> String {
+    let texts: Vec<_> = paths.iter().map(PathPattern::to_text).collect();
+    texts.join(",").replace('\'', "%27")
 }

@@ -128,6 +128,12 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let run = host.run("rule set acme-api --unset allow --yes");
     assert!(run.err.contains("login + some networks + some requests ->"), "{run:?}");
     assert!(host.json("rule show acme-api")["access"].is_null());
+
+    let run = host.run("rule set acme-api --unset methods --public-paths /a,/b/* --yes");
+    assert!(run.err.contains("--open-paths '/a,/b/*'"), "{run:?}");
+    assert!(run.out.contains("/a, /b/* (restricted)"), "{run:?}");
+    let run = host.run("rule set acme-api --open-paths /a,/b/*");
+    assert!(!run.err.contains("--open-paths") && !run.out.contains("restricted"), "{run:?}");
 }
 
 fn invite_has_a_credential_only_if_the_node_can_store_one(on: &'static Runtime) {

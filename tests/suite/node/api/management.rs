@@ -383,6 +383,17 @@ fn concurrent_login_rules_keep_only_the_common_accounts_and_exemptions() {
 }
 
 #[test]
+fn concurrent_rules_keep_only_the_common_open_paths() {
+    let (mut one, mut other) = (node(0), node(1));
+    for (rig, paths) in [(&mut one, ["/a", "/b"]), (&mut other, ["/b", "/c"])] {
+        let rule = json!({"access": "public", "networks": "10.0.0.1", "open-paths": paths});
+        ok(rig, "PUT /rules/a", &rule.to_string());
+    }
+    exchange(&mut one, &mut other);
+    assert_eq!(ok(&mut one, "GET /rules/a", "")["open-paths"], json!(["/b"]));
+}
+
+#[test]
 fn concurrent_change_does_not_restore_a_deleted_exception_to_a_pattern() {
     let (mut one, mut other, _) = partitioned();
     ok(&mut one, "PUT /rules/acme-*", r#"{"networks": "10.0.0.0/8"}"#);

@@ -18,6 +18,7 @@ use pico_io::parse::secret;
 use pico_io::run::Failure;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 pub(super) fn command() -> Command {
     let endpoint =
@@ -247,8 +248,13 @@ impl Row for Rule {
             "paths",
             public.as_str(),
         ];
-        let cell =
-            |keys: &str| keys.split(' ').flat_map(|key| items(&key)).collect::<Vec<_>>().join(", ");
+        let cell = |keys: &str| {
+            let mut all: Vec<_> = keys.split(' ').flat_map(|key| items(&key)).collect();
+            // A path can be both public and open.
+            let mut seen = BTreeSet::new();
+            all.retain(|item| seen.insert(*item));
+            all.join(", ")
+        };
         let has_column =
             |key: &&str| columns.iter().any(|column| column.split(' ').any(|word| word == *key));
         let others = KEYS.iter().map(|key| key.name).filter(|key| !has_column(key));
