@@ -117,7 +117,14 @@ const NODE_LISTS = {
     "Tunnels",
     [
       { label: "Endpoint", cell: (one) => endpointLink(one.endpoint, one.protocol) },
-      { label: "State", cell: (one) => [badge(one.state ?? (one.paused ? "paused" : "available")), detail(one.standby && "standby"), detail(one.sticky && "sticky")] },
+      {
+        label: "State",
+        cell: (one) => [
+          badge(one.state ?? (one.paused ? "paused" : "available")),
+          detail(one.standby && "standby"),
+          detail(one.sticky && "sticky"),
+        ],
+      },
       {
         label: "Tunnel",
         cell: (one) => [one.id, detail(one.shortcut && `${one.shortcut} shortcut`)],
