@@ -148,8 +148,8 @@
   killed-by: { simulator: run --scenario paused-downloads }
 - name: standby-ranks-like-a-primary
   file: core/src/node/worker/router/replicas.rs
-  find: (candidate.condition, candidate.tier(), Reverse(score))
-  replace: (candidate.condition, candidate.tier().min(Tier::Primary), Reverse(score))
+  find: (self.condition, self.tier(), Reverse(score))
+  replace: (self.condition, self.tier().min(Tier::Primary), Reverse(score))
   killed-by: { tests: [simulator::replicas] }
 - name: sticky-clients-are-balanced
   file: core/src/node/worker/router/replicas.rs

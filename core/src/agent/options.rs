@@ -49,8 +49,8 @@ pub struct Options {
     /// A random number that identifies this run of the process in the nodes' history. Without it,
     /// the agent does not report its outages either.
     pub instance: Option<u64>,
-    /// Identifies this machine across restarts, so that its listeners keep their sticky clients. The
-    /// default is a hash of the ID in `identity`.
+    /// Identifies this machine across restarts, so that its listeners keep their sticky clients.
+    /// The default is a hash of the ID in `identity`.
     pub host_id: Option<u64>,
     /// The initial listeners. The [`ListenerId`](super::message::ListenerId) of each is its index.
     pub listeners: Vec<ListenerOptions>,

@@ -106,7 +106,7 @@ pub use peers::PeerHealth;
 pub use peers::{Peer, Peers};
 pub use public_url::PublicUrl;
 pub(crate) use public_url::port_url;
-pub(crate) use replicas::{Condition, ReplicaRoute, replicas_at};
+pub(crate) use replicas::{Condition, ReplicaRoute, ReplicaSet};
 pub(crate) use routes::Route;
 pub use routes::{RouteChange, Routes, Target, Upstream};
 pub(crate) use selector::Selector;

@@ -5,7 +5,17 @@ use super::advertisement::{Advertisement, TunnelState};
 use super::key::RouteKey;
 use super::routes::{Routes, Target};
 use crate::basics::prelude::*;
+use crate::basics::time::Instant;
 use crate::protocols::replica::Replica;
+
+/// What is known about the replicas of one endpoint.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct ReplicaSet {
+    /// Sorted by target. An upstream is missing until its node has listed its replicas.
+    pub(crate) routes: Vec<ReplicaRoute>,
+    /// The replicas without a route, each with the time until which it may just be moving.
+    pub(crate) departed: Vec<(Replica, Instant)>,
+}
 
 /// The tunnels that one replica has at one target.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -26,6 +36,15 @@ pub enum Condition {
     Unavailable,
 }
 
+impl ReplicaSet {
+    /// Returns the routes that lead to `target`.
+    pub(crate) fn at(&self, target: Target) -> &[ReplicaRoute] {
+        let start = self.routes.partition_point(|route| route.target < target);
+        let end = self.routes.partition_point(|route| route.target <= target);
+        self.routes.get(start..end).unwrap_or_default()
+    }
+}
+
 impl Condition {
     /// Returns the condition of a target's best tunnel.
     pub(crate) fn of(agents: Advertisement) -> Self {
@@ -40,19 +59,18 @@ impl Condition {
 }
 
 impl Routes {
-    /// Returns the routes to an endpoint's replicas, sorted by target, or `None` if the endpoint has
-    /// ordinary load balancing. An upstream is missing until its node has listed its replicas.
+    /// Returns an endpoint's replicas, or `None` if the endpoint has ordinary load balancing.
     #[inline]
-    pub(crate) fn replicas(&self, endpoint: &RouteKey) -> Option<&[ReplicaRoute]> {
+    pub(crate) fn replicas(&self, endpoint: &RouteKey) -> Option<&ReplicaSet> {
         if self.replicas.is_empty() {
             return None;
         }
-        self.replicas.get(endpoint.encode().as_str()).map(Vec::as_slice)
+        self.replicas.get(endpoint.encode().as_str())
     }
 
     /// Returns whether an agent that can serve has asked for sticky routing of an endpoint.
     pub(crate) fn is_sticky(&self, endpoint: &RouteKey) -> bool {
-        let all = self.replicas(endpoint).unwrap_or_default();
+        let Some(ReplicaSet { routes: all, .. }) = self.replicas(endpoint) else { return false };
         let best = all.iter().map(|route| route.condition).min();
         all.iter().any(|route| Some(route.condition) == best && route.replica.role.sticky)
     }
@@ -65,7 +83,7 @@ impl Routes {
         other: Target,
     ) -> bool {
         self.replicas(endpoint).is_none_or(|all| {
-            replicas_at(all, other).iter().any(|route| {
+            all.at(other).iter().any(|route| {
                 Some(route.replica) == tunnel.replica && route.condition == Condition::Responsive
             })
         })
@@ -73,19 +91,12 @@ impl Routes {
 
     /// Iterates over the routes to an endpoint's standbys.
     pub(crate) fn standbys(&self, endpoint: &RouteKey) -> impl Iterator<Item = &ReplicaRoute> {
-        let all = self.replicas(endpoint).unwrap_or_default();
-        all.iter().filter(|route| route.replica.role.standby)
+        let all = self.replicas(endpoint).into_iter().flat_map(|all| &all.routes);
+        all.filter(|route| route.replica.role.standby)
     }
 
-    pub(crate) fn set_replicas(&mut self, endpoint: &RouteKey, all: Option<Vec<ReplicaRoute>>) {
-        debug_assert!(all.as_ref().is_none_or(|all| all.is_sorted()));
+    pub(crate) fn set_replicas(&mut self, endpoint: &RouteKey, all: Option<ReplicaSet>) {
+        debug_assert!(all.as_ref().is_none_or(|all| all.routes.is_sorted()));
         self.replicas.set(endpoint.encode().as_str(), all);
     }
-}
-
-/// Returns the part of the sorted routes `all` that leads to `target`.
-pub(crate) fn replicas_at(all: &[ReplicaRoute], target: Target) -> &[ReplicaRoute] {
-    let start = all.partition_point(|route| route.target < target);
-    let end = all.partition_point(|route| route.target <= target);
-    all.get(start..end).unwrap_or_default()
 }

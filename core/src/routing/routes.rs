@@ -4,7 +4,7 @@
 use super::advertisement::Advertisement;
 use super::endpoint::EndpointId;
 use super::key::RouteKey;
-use super::replicas::ReplicaRoute;
+use super::replicas::ReplicaSet;
 use super::shortcuts::Shortcuts;
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -163,7 +163,7 @@ pub struct Routes {
     /// node.
     pub(super) shortcuts: Arc<Shortcuts>,
     /// The replicas of the endpoints with a standby or a sticky agent, by encoded routing key.
-    pub(super) replicas: SharedMap<Vec<ReplicaRoute>>,
+    pub(super) replicas: SharedMap<ReplicaSet>,
     /// The number of advertisements that report a silent tunnel.
     silent_count: usize,
     /// The endpoints that have had a tunnel, according to the history. Only a node without a public

@@ -119,7 +119,7 @@ pub fn checkers() -> Vec<Checker> {
         Checker::new(
             52,
             "sticky",
-            "of two usable replicas of a sticky endpoint, a client address always gets the same one",
+            "of two usable replicas of a sticky endpoint, a client always gets the same one",
             at_rest(replicas::check_sticky),
         ),
         Checker::new(

@@ -178,12 +178,14 @@ impl Deployment {
 
     /// Breaks all tunnels.
     pub(crate) fn cut_tunnels(&mut self) {
-        let node = &mut self.cluster.nodes[self.owner];
-        for agent in &mut self.agents {
-            for (conn, at) in std::mem::take(&mut agent.tunnels) {
-                node.lose(at);
-                agent.rig.lose(conn);
-            }
+        (0..self.agents.len()).for_each(|agent| self.cut_tunnels_of(agent));
+    }
+
+    pub(crate) fn cut_tunnels_of(&mut self, agent: usize) {
+        let agent = &mut self.agents[agent];
+        for (conn, at) in std::mem::take(&mut agent.tunnels) {
+            self.cluster.nodes[self.owner].lose(at);
+            agent.rig.lose(conn);
         }
     }
 

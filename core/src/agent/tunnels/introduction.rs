@@ -48,7 +48,7 @@ impl Introduction {
             declaration.write_headers(to, group.tcp.is_none());
         }
         self.sharing_terms(group).write_headers(to);
-        // Any other agent can make the endpoint sticky, so a listener without a role needs a name too.
+        // Another agent can make the endpoint sticky, so a listener without a role needs a name.
         if self.host_id.is_some() || group.access.role.is_special() {
             self.replica(group).write_header(to);
         }

@@ -2,6 +2,7 @@
 
 use crate::node::deployment::{Deployment, STRANGER, listener};
 use serde_json::json;
+use std::time::Duration;
 
 /// Returns the agent that gets a call from `peer`.
 fn visit(site: &mut Deployment, peer: &str, protocol: &str) -> Option<usize> {
@@ -55,6 +56,18 @@ fn one_sticky_agent_binds_the_clients_of_all_agents_until_it_leaves() {
 }
 
 #[test]
+fn call_waits_for_a_primary_that_may_only_be_moving() {
+    let site = &mut Deployment::new(1);
+    let standby = site.start(listener("acme-a", "public standby"));
+    let primary = site.start(listener("acme-a", "public"));
+    site.cut_tunnels_of(primary);
+    site.open(STRANGER, "GET acme-a", "");
+    assert!(site.agents[standby].requests.is_empty());
+    site.pass(Duration::from_secs(1));
+    assert_eq!(site.agents.iter().map(|agent| agent.requests.len()).sum::<usize>(), 1);
+}
+
+#[test]
 fn protected_standby_outranks_an_open_primary() {
     let site = &mut Deployment::new(1);
     site.start(listener("acme-a", "public"));
@@ -69,6 +82,6 @@ fn reload_changes_the_role_of_a_listener() {
     let second = site.start(listener("acme-a", "public standby"));
     site.reload(first, listener("acme-a", "public standby"));
     site.reload(second, listener("acme-a", "public"));
-    site.pass(std::time::Duration::from_secs(2));
+    site.pass(Duration::from_secs(2));
     assert!((0..8).all(|_| visit(site, STRANGER, "http") == Some(second)));
 }

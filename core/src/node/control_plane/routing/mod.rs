@@ -132,7 +132,7 @@ impl Routing {
         } else {
             self.review_precedence(cx, &change.key);
         }
-        self.advertise(&change.key);
+        self.advertise(cx.now, &change.key);
     }
 
     /// Handles the first state of a local tunnel, which precedes its upstream, or a later state.
@@ -150,7 +150,7 @@ impl Routing {
         if state.declaration != before.declaration {
             self.review_precedence(cx, key);
         }
-        self.advertise(key);
+        self.advertise(cx.now, key);
     }
 
     /// Handles a shortcut that has opened or, without a `bypassed_node`, has closed.
@@ -168,7 +168,7 @@ impl Routing {
         }
         self.apply_tunnel_state(key, target);
         self.review_precedence(cx, key);
-        self.advertise(key);
+        self.advertise(cx.now, key);
         self.clear_suspicion(target);
     }
 
@@ -215,7 +215,7 @@ impl Routing {
         }
         for key in changed {
             self.review_precedence(cx, &key);
-            self.replicas.update(&key, &self.precedence, &mut self.table, &mut self.actions);
+            self.update_replicas(cx.now, &key);
         }
     }
 
@@ -465,7 +465,7 @@ impl Routing {
     }
 
     /// Updates this node's directory after a change of its tunnels for an endpoint.
-    fn advertise(&mut self, key: &RouteKey) {
+    fn advertise(&mut self, now: Instant, key: &RouteKey) {
         let tunnels = count_local(self.routes().upstreams(key));
         let advertisement = self.table.own_advertisement(key, self.precedence.own_protection(key));
         let entries = [
@@ -473,7 +473,11 @@ impl Routing {
             DirectoryEntry::Advertisement(key.clone(), advertisement),
         ];
         self.actions.extend(entries.map(Action::Advertise));
-        self.replicas.update(key, &self.precedence, &mut self.table, &mut self.actions);
+        self.update_replicas(now, key);
+    }
+
+    fn update_replicas(&mut self, now: Instant, key: &RouteKey) {
+        self.replicas.update(now, key, &self.precedence, &mut self.table, &mut self.actions);
     }
 
     fn apply_change(&mut self, now: Instant, change: &RouteChange) {
@@ -528,7 +532,7 @@ impl Routing {
             }
         }
         if has_changed {
-            self.advertise(key);
+            self.advertise(cx.now, key);
         }
         if let Some((upstreams, report)) = review.report {
             self.report_access(cx, key, &upstreams, report);

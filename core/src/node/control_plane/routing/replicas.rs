@@ -8,9 +8,10 @@ use super::{Action, Actions};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::splitmix64;
+use crate::basics::time::Instant;
 use crate::node::model::directory_entry::DirectoryEntry;
 use crate::protocols::replica::Replica;
-use crate::routing::{Condition, ReplicaRoute, Route, RouteKey, Target};
+use crate::routing::{Condition, ReplicaRoute, ReplicaSet, Route, RouteKey, Target};
 
 /// The replicas that this node and the others list, by the digest of their routing key.
 #[derive(Debug)]
@@ -47,6 +48,7 @@ impl Replicas {
     /// Updates the routes and this node's directory after a change of an endpoint's upstreams.
     pub(super) fn update(
         &mut self,
+        now: Instant,
         key: &RouteKey,
         tunnels: &Precedence,
         table: &mut Table,
@@ -56,7 +58,8 @@ impl Replicas {
         let has_roles = route.advertisements.iter().any(|(target, agents)| {
             agents.roles.is_some() && route.upstreams.iter().any(|one| one.place == *target)
         });
-        if !has_roles && table.routes().replicas(key).is_none() {
+        let previous = table.routes().replicas(key);
+        if !has_roles && previous.is_none() {
             return;
         }
         let name = digest(key);
@@ -77,7 +80,11 @@ impl Replicas {
         if has_roles {
             self.local.insert(name, (key.clone(), listing));
         }
-        if table.routes().replicas(key) != all.as_deref() {
+        let all = all.map(|routes| {
+            let departed = previous.map(|previous| departed(now, previous, &routes));
+            ReplicaSet { routes, departed: departed.unwrap_or_default() }
+        });
+        if previous != all.as_ref() {
             table.edit().set_replicas(key, all);
         }
     }
@@ -108,3 +115,21 @@ impl Replicas {
         all
     }
 }
+
+/// Returns the replicas that have recently had a route, and have none among `routes`.
+fn departed(
+    now: Instant,
+    previous: &ReplicaSet,
+    routes: &[ReplicaRoute],
+) -> Vec<(Replica, Instant)> {
+    let routed = previous.routes.iter().map(|route| (route.replica, now + MOVE_WINDOW));
+    let recent = previous.departed.iter().copied().filter(|(_, until)| now < *until);
+    let mut all: BTreeMap<_, _> = recent.chain(routed).collect();
+    for route in routes {
+        all.remove(&route.replica);
+    }
+    all.into_iter().collect()
+}
+
+/// How long after the loss of a replica's last route gossip may still report its new tunnel.
+const MOVE_WINDOW: Duration = Duration::from_millis(250);

@@ -3,8 +3,8 @@
 //! The router owns the routes and every signal about their targets, so a new routing signal goes
 //! here. [`usability`] answers how usable each target is. [`Router::choose`] uses that answer for
 //! ordinary calls, for resumptions and in the search for a UDP session. [`rescue`] uses it for the
-//! calls that already wait at a silent target. [`replicas`] limits the choice for an endpoint with a
-//! standby or a sticky agent.
+//! calls that already wait at a silent target. [`replicas`] limits the choice for an endpoint
+//! with a standby or a sticky agent.
 
 mod flow_moves;
 mod health;

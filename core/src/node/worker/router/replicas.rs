@@ -7,17 +7,17 @@
 
 use super::Attempt;
 use super::usability::Signals;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::{Reason, Retry};
 use crate::basics::seed::{Rng, fnv1a, splitmix64};
+use crate::basics::time::Instant;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::node::message::PendingCall;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::replica::{self, Recipient, Replica};
-use crate::routing::{
-    Condition, FailedAttempt, Failure, ReplicaRoute, Target, Upstream, replicas_at,
-};
+use crate::routing::{Condition, FailedAttempt, Failure, ReplicaSet, Target, Upstream};
 use core::cmp::Reverse;
 
 /// The routes among which load balancing may choose for one attempt.
@@ -52,7 +52,7 @@ impl Group {
     /// Removes the earlier failures from `pending` and `attempt` if none concerns the group.
     #[cold]
     pub(super) fn choose(
-        listed: &[ReplicaRoute],
+        listed: &ReplicaSet,
         pending: &mut PendingCall,
         attempt: &mut Attempt,
         signals: &Signals<'_>,
@@ -78,8 +78,11 @@ impl Group {
             matches!(failure, Some(Retry::Lost | Retry::Silent))
                 && members.iter().all(|member| member.is_named_by(recipient))
         };
+        let is_in_doubt = is_in_doubt || prefers_departed(listed, &preferred, client, signals.now);
         if is_in_doubt && may_wait && !signals.is_forwarded {
-            pending.tried = tried.map(|tried| FailedAttempt { failure: Failure::Stale, ..tried });
+            // The control plane holds a call only if its route has proved stale.
+            let place = tried.map_or(NO_TARGET, |tried| tried.place);
+            pending.tried = Some(FailedAttempt { place, failure: Failure::Stale });
             return None;
         }
         // A replica that is merely full keeps its clients.
@@ -125,6 +128,13 @@ impl Group {
 }
 
 impl Candidate {
+    /// Returns a key that is lowest for the best candidate. A sticky `client` ranks each replica
+    /// apart.
+    fn rank(self, client: Option<u64>) -> (Condition, Tier, Reverse<Option<(u64, u64)>>) {
+        let score = client.and_then(|client| self.score(client));
+        (self.condition, self.tier(), Reverse(score))
+    }
+
     fn tier(self) -> Tier {
         match self.replica {
             Some(replica) if replica.role.standby => Tier::Standby,
@@ -166,12 +176,8 @@ impl Candidate {
     }
 }
 
-/// Returns the routes that the worker can use, without those to replicas that have refused the call.
-fn list_candidates(
-    listed: &[ReplicaRoute],
-    fields: &Fields,
-    signals: &Signals<'_>,
-) -> Vec<Candidate> {
+/// Returns the routes that the worker can use, except to replicas that have refused the call.
+fn list_candidates(listed: &ReplicaSet, fields: &Fields, signals: &Signals<'_>) -> Vec<Candidate> {
     let refusals: Vec<_> = replica::refusals(fields).collect();
     let mut candidates = Vec::new();
     for &upstream in signals.route.upstreams {
@@ -184,7 +190,7 @@ fn list_candidates(
             || usability.reaches_agent()
             || signals.serves_while_leaving(upstream);
         let path = if is_reached { Condition::Responsive } else { Condition::Silent };
-        let routes = replicas_at(listed, target);
+        let routes = listed.at(target);
         if routes.is_empty() {
             let condition = Condition::of(signals.route.advertisement(target)).max(path);
             candidates.push(Candidate { target, replica: None, condition });
@@ -211,15 +217,29 @@ fn sticky_client(candidates: &[Candidate], fields: &Fields) -> Option<u64> {
     })
 }
 
-/// Returns the candidates that share the first rank. A sticky `client` ranks each replica apart.
+/// Returns whether a replica that has just lost its last route ranks before the `preferred` ones.
+fn prefers_departed(
+    listed: &ReplicaSet,
+    preferred: &[Candidate],
+    client: Option<u64>,
+    now: Instant,
+) -> bool {
+    let Some(best) = preferred.first() else { return false };
+    listed.departed.iter().any(|&(replica, until)| {
+        let departed = Candidate { replica: Some(replica), ..*best };
+        now < until && departed.rank(client) < best.rank(client)
+    })
+}
+
+/// Returns the candidates that share the first rank.
 fn best_of(candidates: &[Candidate], client: Option<u64>) -> Vec<Candidate> {
-    let rank = |candidate: &Candidate| {
-        let score = client.and_then(|client| candidate.score(client));
-        (candidate.condition, candidate.tier(), Reverse(score))
-    };
+    let rank = |candidate: &Candidate| candidate.rank(client);
     let best = candidates.iter().map(rank).min();
     candidates.iter().filter(|candidate| Some(rank(candidate)) == best).copied().collect()
 }
+
+/// No node has this instance ID.
+const NO_TARGET: Target = Target::Node(InstanceId(0));
 
 #[cfg(test)]
 mod tests;

@@ -23,9 +23,7 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::replica::Replica;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, RoutingResult};
-use crate::routing::{
-    Condition, FailedAttempt, Failure, Protocol, RouteKey, Target, Upstream, replicas_at,
-};
+use crate::routing::{Condition, FailedAttempt, Failure, Protocol, RouteKey, Target, Upstream};
 
 /// The calls whose target was silent in the last sweep.
 #[derive(Debug)]
@@ -241,11 +239,11 @@ impl Router {
         calls
     }
 
-    /// Returns whether a request is bound to a silent replica of a node whose other replicas respond.
+    /// Returns whether a request is bound to a silent replica, although its node may have others.
     fn is_recipient_silent(&self, endpoint: &RouteKey, target: Target, head: &RequestHead) -> bool {
         let Some(listed) = self.routes.replicas(endpoint) else { return false };
         let recipient = Replica::from_headers(&head.fields);
-        let mut routes = replicas_at(listed, target).iter();
+        let mut routes = listed.at(target).iter();
         routes.any(|route| Some(route.replica) == recipient && route.condition == Condition::Silent)
     }
 

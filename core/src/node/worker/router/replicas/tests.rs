@@ -1,12 +1,12 @@
 use super::*;
-use crate::basics::id::{InstanceId, WorkerId};
+use crate::basics::id::WorkerId;
 use crate::basics::seed::Seed;
 use crate::node::message::CallId;
 use crate::node::worker::router::{Router, Verdict};
 use crate::node::worker::test_kit::{at, conns, peers};
 use crate::protocols::head::RequestHead;
 use crate::protocols::replica::ReplicaRole;
-use crate::routing::{RouteChange, RouteKey, Routes};
+use crate::routing::{ReplicaRoute, RouteChange, RouteKey, Routes};
 use http::Method;
 
 const FIRST: Target = Target::Node(InstanceId(1));
@@ -35,7 +35,7 @@ fn new_router(listed: &[ReplicaRoute], unlisted: &[Target]) -> Router {
     }
     let mut listed = listed.to_vec();
     listed.sort_unstable();
-    routes.set_replicas(&key(), Some(listed));
+    routes.set_replicas(&key(), Some(ReplicaSet { routes: listed, departed: Vec::new() }));
     let mut router = Router::new(at(0));
     router.nodes_mut().set_peers(Arc::new(peers([1, 2])));
     router.set_routes(Arc::new(routes));
