@@ -27,7 +27,7 @@ impl AgentConnection {
             // `Retry-After`, its backoff grows to minutes, but only while it has another tunnel.
             let mut reply =
                 local_response::error_with_message(Reason::QuotaExceeded, &NO_ROOM_MESSAGE, "");
-            reply.0.fields.retain_by_name(|name| name != b"retry-after");
+            reply.0.fields.retain(|name, _| name != b"retry-after");
             handshake.reply(now, reply);
         }
         self.poll_handshake(now);
