@@ -177,7 +177,7 @@ impl Burst {
             return 0;
         }
         // Dials do not complete while the backlog is full, which stops the growth.
-        (self.concurrency / GROWTH_DIVISOR).max(1).saturating_sub(self.connecting())
+        self.concurrency.div_ceil(GROWTH_DIVISOR).saturating_sub(self.connecting())
     }
 
     fn connecting(&self) -> usize {
