@@ -236,7 +236,15 @@ impl Worker {
         waits: bool,
     ) {
         if let Some(Kind::Agent(agent)) = self.conns.kind_mut(conn) {
-            agent.on_caller_event(self.io.now(), call, event, waits, self.router.routes());
+            let registry = &self.io.snapshot.registry;
+            agent.on_caller_event(
+                self.io.now(),
+                call,
+                event,
+                waits,
+                self.router.routes(),
+                registry,
+            );
             self.conns.mark_dirty(conn);
         } else if matches!(event, StreamEvent::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };

@@ -124,7 +124,7 @@ fn withdrawing_a_colleague_ends_only_that_users_connections() {
             let (mut site, bob) = shared(1, by_rule);
             let clients = [TOKEN, &bob].map(|login| connect(&mut site, login));
             match line {
-                "unlist" if by_rule => assert_eq!(site.call("DELETE /rules/acme-db", "").0, 204),
+                "unlist" if by_rule => assert_eq!(site.call("DELETE /rules/acme-db", "").0, 200),
                 "unlist" => site.reload(0, listener("acme-db", "tcp private")),
                 _ => assert!(site.call(line, body).0 < 300, "{line}"),
             }

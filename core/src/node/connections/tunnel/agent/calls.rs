@@ -3,6 +3,7 @@
 use super::AgentConnection;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::cluster::management::Registry;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::connection::Action;
 use crate::node::connections::tunnel::streams::{queue_timeout, refuse_unchecked_call};
@@ -18,7 +19,8 @@ impl AgentConnection {
     /// Handles a stream event from a caller.
     ///
     /// If the tunnel is at its stream limit, a request is queued only if `waits` is set. The queue
-    /// timeout is shorter if `routes` has other upstreams for the endpoint.
+    /// timeout is shorter if `routes` has other upstreams for the endpoint. `registry` is the
+    /// worker's, because the snapshot of an idle tunnel can be out of date.
     pub(in crate::node) fn on_caller_event(
         &mut self,
         now: Instant,
@@ -26,6 +28,7 @@ impl AgentConnection {
         mut event: StreamEvent,
         waits: bool,
         routes: &Routes,
+        registry: &Registry,
     ) {
         let now = self.clock.advance(now);
         let is_datagram = matches!(event, StreamEvent::Data { .. }) && self.udp_streams.is_used();
@@ -47,7 +50,7 @@ impl AgentConnection {
             }
             if let StreamEvent::Request { head, .. } = &mut event
                 && is_tcp_or_udp_request(head)
-                && !registration.admit_user(&mut head.fields, &self.admission.snapshot.registry)
+                && !registration.admit_user(&mut head.fields, registry)
             {
                 let refusal = StreamEvent::Response { head: build_private_refusal(), end: true };
                 return self.actions.push_back(Action::ToCaller(call, refusal));
