@@ -179,7 +179,7 @@ fn unenforceable_or_conflicting_access_is_a_usage_error(on: &Runtime) {
         ("tcp 1 --public-paths=/a", "HTTP"),
         ("tcp 1 --service.access.public-paths=/a", "TCP"),
         ("http 1 --route=^/api=2", "--route"),
-        ("tcp 1 --allow=user:1", "HTTP"),
+        ("tcp 1 --allow=user:1", "TCP"),
         ("tcp 1 --service.access.allow=user:1", "TCP"),
         ("tcp 1 --service.access.cors-preflight=true", "TCP"),
     ] {

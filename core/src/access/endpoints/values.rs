@@ -19,6 +19,8 @@ pub(super) struct Syntax {
     starts_item: fn(&str, &str) -> bool,
     /// Checks a new item, and returns the form in which it is stored.
     normalize: fn(&str) -> Result<String, String>,
+    /// Checks the items that one text has yielded.
+    check_items: fn(&[String]) -> Result<(), String>,
     /// Returns whether a stored item is valid, although it may match nothing.
     pub(super) is_valid_stored: fn(&str) -> bool,
     /// Returns a warning about an item that can be right, but is probably a mistake.
@@ -34,6 +36,7 @@ pub(super) const NETWORK_SYNTAX: Syntax = Syntax {
     normalize: |text| {
         parse_network(text.trim_end_matches('.')).map(|_| text.trim_end_matches('.').into())
     },
+    check_items: |_| Ok(()),
     is_valid_stored: |text| parse_network(text).is_ok(),
     lint: |_| None,
 };
@@ -43,6 +46,7 @@ pub(super) const METHOD_SYNTAX: Syntax = Syntax {
     has_comments: false,
     starts_item: |_, _| true,
     normalize: normalize_method,
+    check_items: |_| Ok(()),
     is_valid_stored: |text| parse_method(text).is_ok(),
     lint: |text| {
         let is_known = KNOWN_METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(text));
@@ -55,6 +59,7 @@ pub(super) const PATH_SYNTAX: Syntax = Syntax {
     has_comments: false,
     starts_item: |_, word| word.starts_with('/'),
     normalize: |text| parse_path_pattern(text).and(check_literal_path(text)).map(|()| text.into()),
+    check_items: |_| Ok(()),
     is_valid_stored: |text| parse_path_pattern(text).is_ok(),
     lint: |_| None,
 };
@@ -64,6 +69,7 @@ pub(super) const ACCOUNT_SYNTAX: Syntax = Syntax {
     has_comments: false,
     starts_item: starts_account,
     normalize: normalize_account,
+    check_items: reject_mixed_accounts,
     is_valid_stored: |text| AllowList::parse([text]).is_ok(),
     // The commas of an LDAP name separate attributes, as in `cn=a,ou=b`.
     lint: |text| {
@@ -87,10 +93,11 @@ impl Syntax {
         }
         // An empty text must be an error, because an empty list restricts nothing.
         items.resize(items.len().max(1), String::new());
-        items
+        let items = items
             .iter()
             .map(|item| (self.normalize)(&clean(item.trim_end_matches(is_separator))))
-            .collect()
+            .collect::<Result<Vec<_>, _>>()?;
+        (self.check_items)(&items).map(|()| items)
     }
 
     /// Returns why a stored item probably does not match what its author meant.
@@ -125,6 +132,17 @@ fn starts_account(before: &str, word: &str) -> bool {
     }
     let is_address = word.contains('@') && !word.contains(['=', '<']);
     is_group_or_user(word) || is_address && !start.trim_end().ends_with([':', '|'])
+}
+
+/// Refuses a user's name beside other accounts. It can be a part of a mistyped address, as in
+/// `ann,lee@example.com`.
+fn reject_mixed_accounts(items: &[String]) -> Result<(), String> {
+    match items.iter().find(|item| is_user_name(item)) {
+        Some(name) if !items.iter().all(|item| is_user_name(item)) => Err(format!(
+            "expected an address, not {name:?}; to allow that user, list it as a separate value"
+        )),
+        Some(_) | None => Ok(()),
+    }
 }
 
 fn is_group_or_user(account: &str) -> bool {
@@ -253,7 +271,7 @@ mod tests {
             ),
             (&ACCOUNT_SYNTAX, "group: eng@x.com", &["group:eng@x.com"]),
             (&ACCOUNT_SYNTAX, "user:samlp|corp|a@x.com", &["user:samlp|corp|a@x.com"]),
-            (&ACCOUNT_SYNTAX, "bob, eve,a@x.com,dan", &["bob", "eve", "a@x.com", "dan"]),
+            (&ACCOUNT_SYNTAX, "bob, eve,dan", &["bob", "eve", "dan"]),
             (&ACCOUNT_SYNTAX, "group:“Sales\u{a0}Team”", &["group:Sales Team"]),
             (&ACCOUNT_SYNTAX, "“*@x.com”, ‘group:a’", &["*@x.com", "group:a"]),
             (&ACCOUNT_SYNTAX, "\"a@x.com, o'b@x.com\"", &["a@x.com", "o'b@x.com"]),
