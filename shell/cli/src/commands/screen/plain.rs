@@ -156,7 +156,10 @@ pub(super) fn connection_line(request: &Request) -> String {
     let Request { path, reason, bytes_in, bytes_out, took, .. } = request;
     let kind = if super::is_udp(request) { "UDP" } else { "TCP" };
     let line = append_size(format!("{kind}    {path}  {} ms  in ", millis(*took)), *bytes_in);
-    let line = append_size(line + "  out ", *bytes_out);
+    let mut line = append_size(line + "  out ", *bytes_out);
+    if let Some(user) = &request.subject {
+        line.extend(["  user ", user]);
+    }
     match reason {
         None => line,
         Some(Reason::ServiceReset) if super::is_udp(request) => {
