@@ -93,7 +93,7 @@ fn open_agent_is_outranked_while_a_protected_agent_serves() {
 fn node_whose_protection_has_not_arrived_is_not_reported_as_an_open_agent() {
     use crate::node::api::node_view::AgentProtection as _;
     let mut node = Node::new();
-    let protected = node.connect(Protection::Password);
+    let protected = node.connect(Protection::Exclusive);
     node.receive(&[("shop", 1)]);
     assert_eq!(node.upstreams(), [protected]);
     assert_eq!(node.routing.outranked_keys().count(), 0);

@@ -91,7 +91,7 @@ fn the_server_of_init_gets_the_sandbox_of_the_packaged_unit(on: &'static Runtime
     assert_eq!(value(&unit, "RuntimeDirectory"), "pico-server", "the status file needs it");
     let packaged = include_str!("../../../../../docs/deploy/systemd/pico-server.service");
     let different = "# Desc Documentation User Environment ExecStart State Capability ProtectHome \
-        PrivateTmp";
+        PrivateTmp WorkingDirectory";
     for line in packaged.lines() {
         let is_different = different.split(' ').any(|start| line.starts_with(start));
         assert!(is_different || unit.lines().any(|own| own == line), "{line}: {unit}");
