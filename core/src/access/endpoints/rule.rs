@@ -7,11 +7,12 @@ use super::preflight::is_preflight;
 use super::protected_paths::ProtectedPaths;
 use super::{Lookup, PathPattern, Users, basic_credentials, look_up, paths};
 use crate::access::auth::EndpointPattern;
+use crate::access::auth::jwt::is_pico_token;
 use crate::access::login::AllowList;
 use crate::access::private_link::PrivateLink;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::bearer::find_api_key;
+use crate::protocols::bearer::{Token, find_api_key};
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::is_override_header;
 use crate::protocols::protection::Restriction;
@@ -214,20 +215,32 @@ impl Rule {
         self.public_paths.iter().filter(|path| !self.open_paths.contains(path))
     }
 
-    /// Removes an `Authorization` header that can hold one of the rule's passwords. Clients also
-    /// send it with the requests that need no credentials.
-    pub(crate) fn strip_password(&self, fields: &mut Fields) {
-        let Authentication::Basic(users) = &self.authentication else { return };
-        let is_own = match basic_credentials(fields, "authorization") {
+    /// Removes an `Authorization` header that can hold a password or a token for this rule. Clients
+    /// also send it with the requests that need no credentials.
+    pub(crate) fn strip_credentials(&self, fields: &mut Fields) {
+        let has_token = || {
+            Token::find(fields, "authorization").is_some_and(|value| value.is_ok_and(is_pico_token))
+        };
+        let is_own = match &self.authentication {
+            Authentication::Basic(users) => self.has_password(users, fields),
+            Authentication::Token => self.states_token && has_token(),
+            Authentication::Login(list) => !list.colleagues().is_empty() && has_token(),
+            Authentication::Public | Authentication::Link(_) => false,
+        };
+        if is_own {
+            fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
+        }
+    }
+
+    /// Returns whether `Authorization` can hold the password of one of `users`.
+    fn has_password(&self, users: &Users, fields: &Fields) -> bool {
+        match basic_credentials(fields, "authorization") {
             Some(text) => match look_up(users, &text, &self.endpoint) {
                 Lookup::Accepted => true,
                 Lookup::NeedsHashCheck(check) => check.hash_belongs_to_user,
                 Lookup::Rejected => false,
             },
             None => find_api_key(fields, "authorization").is_some_and(|key| users.has_user_of(key)),
-        };
-        if is_own {
-            fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
         }
     }
 

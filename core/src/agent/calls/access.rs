@@ -126,7 +126,7 @@ pub(super) fn admit(
     let (check, proof) = match &rule.authentication {
         Authentication::Token | Authentication::Public => (None, None),
         _ if is_public => {
-            rule.strip_password(&mut head.fields);
+            rule.strip_credentials(&mut head.fields);
             cookie::strip_request(&mut head.fields);
             wire::set_forwarded_identity(&mut head.fields, None);
             (None, Some(Proof::PublicPath))

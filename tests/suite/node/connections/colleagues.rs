@@ -171,3 +171,25 @@ fn rule_requires_a_token_for_one_site_while_another_stays_public() {
     assert_eq!(status(&site.cluster.nodes[0].text(waiting)), 401);
     assert!(!site.agents[api].requests.last().unwrap().contains("Bearer"));
 }
+
+#[test]
+fn login_does_not_reach_the_service_on_a_path_that_needs_no_token() {
+    const FOREIGN: &str = "authorization: Bearer e30.e30.c2ln\r\n";
+    const INVITE: &str = "authorization: Bearer pico1aeaaaaaa\r\n";
+    for rule in [
+        json!({"allow": "bob", "public-paths": "/hook"}),
+        json!({"allow": "bob", "networks": "192.0.2.0/24", "open-paths": "/hook"}),
+        json!({"allow": "bob", "protected-paths": "/admin"}),
+        json!({"access": "token", "public-paths": "/hook"}),
+    ] {
+        let site = &mut Deployment::new(1);
+        let bob = invite(site, "bob", LOGIN);
+        site.start(listener("acme-api", "public"));
+        site.ok("PUT /rules/acme-api?confirm=true", &rule.to_string());
+        for header in [bob.as_str(), INVITE, FOREIGN] {
+            assert_eq!(site.visit("GET acme-api/hook", header), 200, "{rule}");
+            let received = site.agents[0].requests.last().unwrap();
+            assert_eq!(received.contains("Bearer"), header == FOREIGN, "{rule} {received}");
+        }
+    }
+}

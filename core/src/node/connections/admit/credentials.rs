@@ -56,14 +56,14 @@ impl Admission {
         let is_preflight = effective.admits_preflight(head);
         let credentials = if is_preflight || effective.has_public_path(head) {
             strip_override_headers(&mut head.fields);
-            rule.strip_password(&mut head.fields);
+            rule.strip_credentials(&mut head.fields);
             Ok(if is_preflight { Credentials::Preflight } else { Credentials::NotRequired })
         } else {
             self.rule_credentials(effective, endpoint, &mut head.fields, known)
         };
         for other in effective.rules_for_other_paths() {
             strip_override_headers(&mut head.fields);
-            other.strip_password(&mut head.fields);
+            other.strip_credentials(&mut head.fields);
         }
         // The node's password must not reach the agent.
         if rules().any(|rule| matches!(rule.authentication, Authentication::Basic(_))) {
