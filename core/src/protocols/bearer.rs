@@ -31,7 +31,7 @@ pub(crate) fn find_api_key<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8
     Token::find(fields, name)?.ok().filter(|value| is_api_key(value))
 }
 
-/// Returns whether a bearer value is an API key. No token contains a colon (RFC 6750, section 2.1).
+/// Returns whether a bearer value has the form of an API key, which no JWT has.
 pub(crate) fn is_api_key(value: &[u8]) -> bool {
     memchr::memchr(b':', value).is_some()
 }

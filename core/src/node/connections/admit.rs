@@ -21,7 +21,6 @@ use crate::interface::host::Port;
 use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
 use crate::node::model::status;
-use crate::protocols::bearer::is_api_key;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::framing;
 use crate::protocols::http1::server::Request;
@@ -197,12 +196,8 @@ fn find_token(port: Port, fields: &Fields, known: Option<&Token>) -> Result<Toke
     let own = if port == Port::Proxy { Token::find(fields, TOKEN_HEADER) } else { None };
     let text = own.or_else(|| Token::find(fields, "authorization"));
     let text = text.unwrap_or(Err(Reason::Unauthenticated))?;
-    match known {
-        Some(known) if known.as_bytes() == text => Ok(known.clone()),
-        // Like Basic credentials, an API key can be meant for the agent.
-        _ if port == Port::Proxy && is_api_key(text) => Err(Reason::Unauthenticated),
-        _ => Ok(Token::new(text)),
-    }
+    let known = known.filter(|known| known.as_bytes() == text);
+    Ok(known.cloned().unwrap_or_else(|| Token::new(text)))
 }
 
 /// Returns the endpoint of a call forwarded by another node. The endpoint header must appear

@@ -45,8 +45,10 @@ fn key_passes_a_password_and_only_foreign_values_reach_the_service() {
 fn key_for_the_agent_works_beside_the_credentials_of_the_server() {
     let site = &mut Deployment::with(1, |config| config.token_ports.push(Port::Proxy));
     site.start(listener("acme-a", "password"));
-    assert_eq!(site.visit("GET acme-a", &bearer("", "bob:secret")), 401);
     assert_eq!(site.visit("GET acme-a", &bearer("t", "bob:secret")), 200);
+    // A driver's own tokens can contain a colon. The node accepts them, and the agent gets none.
+    assert_eq!(site.visit("GET acme-a", &bearer("id:token", "bob:secret")), 200);
+    assert_eq!(site.visit("GET acme-a", &bearer("bob:secret", "")), 401);
     site.ok("PUT /rules/acme-a?confirm=true", ANN);
     assert_eq!(site.visit("GET acme-a", &bearer("", "ann:secret")), 401);
     assert_eq!(site.visit("GET acme-a", &bearer("", "bob:secret")), 401);

@@ -12,6 +12,7 @@ use crate::access::login::wire;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
+use crate::protocols::bearer::is_api_key;
 use crate::protocols::head::{Fields, RequestHead, valid_value};
 use crate::routing::EndpointId;
 use http::Method;
@@ -142,8 +143,12 @@ impl Admission {
             Authentication::Public => Ok(Credentials::NotRequired),
             Authentication::Token if !rule.states_access() => self.port_credentials(fields, known),
             Authentication::Login(list) if list.has_accounts() => {
+                // Beside a session, an API key is meant for the agent, like Basic credentials.
+                let overrides_session = |token: &Token| {
+                    fields.get(TOKEN_HEADER).is_some() && !is_api_key(token.as_bytes())
+                };
                 Ok(match self.client_token(fields, known).ok() {
-                    Some(token) if fields.get(TOKEN_HEADER).is_some() => Credentials::Token(token),
+                    Some(token) if overrides_session(&token) => Credentials::Token(token),
                     token => Credentials::Login(token),
                 })
             }

@@ -12,8 +12,9 @@ use crate::interface::host::Port;
 use crate::node::connections::check::Check;
 use crate::node::connections::client::Client;
 use crate::node::model::access::Access;
+use crate::protocols::bearer::is_api_key;
 use crate::protocols::head::Fields;
-use crate::protocols::http1::rules::{COLLEAGUE_HEADER, USER_HEADER};
+use crate::protocols::http1::rules::{COLLEAGUE_HEADER, PICO_AUTHORIZATION_HEADER, USER_HEADER};
 use crate::protocols::resume::ResumeReason;
 use crate::routing::EndpointId;
 
@@ -60,6 +61,11 @@ impl PresentedToken {
         let is_own = self.access().is_some_and(|access| access.principal().is_issued_by_cluster());
         if is_own && Token::find(fields, "authorization") == Some(Ok(self.token().as_bytes())) {
             fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
+        }
+        // A token of this form would otherwise be forwarded as the agent's API key.
+        if is_api_key(self.token().as_bytes()) {
+            fields
+                .retain(|name, _| !name.eq_ignore_ascii_case(PICO_AUTHORIZATION_HEADER.as_bytes()));
         }
     }
 
