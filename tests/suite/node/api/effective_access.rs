@@ -84,6 +84,14 @@ fn dropped_and_ignored_passwords_are_problems() {
 }
 
 #[test]
+fn dropped_token_is_a_problem() {
+    let rig = &mut node(&[Port::Upstream]);
+    ok(rig, "PUT /rules/acme-*", r#"{"access": "token"}"#);
+    ok(rig, "PUT /rules/acme-a?confirm=true", r#"{"methods": "GET", "inherit": false}"#);
+    assert_eq!(problems(rig), json!(["rule_gap"]));
+}
+
+#[test]
 fn dropped_allowlist_is_a_problem() {
     let rig = &mut node(&[]);
     ok(rig, "PUT /rules/acme-*", r#"{"networks": "10.0.0.0/8"}"#);

@@ -222,7 +222,7 @@ pub(super) fn check_rules(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>
             continue;
         }
         let loses_guard = |wider: &Rule| {
-            wider.authentication.is_required(false)
+            wider.authentication.is_required(wider.states_token)
                 || rule.networks.is_empty() && !wider.networks.is_empty()
         };
         let problem = if let Some(message) = snapshot.rules.describe_override(key) {
@@ -235,7 +235,7 @@ pub(super) fn check_rules(list: &mut List, node: &NodeView<'_>, cx: &Context<'_>
             && snapshot.rules.replaced_by(rule).is_some_and(loses_guard)
             && is_open(node, rule)
         {
-            Problem::new(Kind::RuleGap, "the rule drops a wider rule's password, login or networks")
+            Problem::new(Kind::RuleGap, "the rule drops a wider rule's credentials or networks")
                 .with_hint(
                     "set inherit to apply both rules, or set access to confirm the exception",
                 )
