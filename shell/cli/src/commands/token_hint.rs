@@ -53,7 +53,9 @@ impl PresentedToken {
             return format!(": {REMOTE_AGENT_MESSAGE}");
         };
         let now = Clock::unix_now();
-        let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
+        // A server compares the name only with a token that it has verified.
+        let compared = if status == 401 { "" } else { endpoint };
+        let why = token::diagnose(&token, compared, now).unwrap_or_else(|| {
             match endpoint.rsplit_once('.') {
                 _ if status == 401 && is_credential(token.as_bytes()) => {
                     CREDENTIAL_DELETED_MESSAGE.into()

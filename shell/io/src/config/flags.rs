@@ -27,6 +27,12 @@ impl<S> Key<S> {
         short.filter(|name| RULE_FLAGS.contains(name)).unwrap_or(self.name)
     }
 
+    /// Names the flag in messages, with both spellings if it has two.
+    fn flag_label(&self) -> String {
+        let name = self.flag_name();
+        if name == self.name { format!("--{name}") } else { format!("--{name} ({})", self.name) }
+    }
+
     /// Returns the default value as help text shows it, or `None` if the key has no default.
     fn default_label(&self) -> Option<String> {
         let default = self.default.trim_matches(['(', ')']);
@@ -189,8 +195,7 @@ impl<S> Keys<S> {
             let texts = matches.get_many::<String>(key.name).into_iter().flatten();
             let mut values: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
             let is_variable = matches.value_source(key.name) == Some(ValueSource::EnvVariable);
-            let mut source =
-                if is_variable { key.env_var_name() } else { format!("--{}", key.flag_name()) };
+            let mut source = if is_variable { key.env_var_name() } else { key.flag_label() };
             if key.shape == Shape::Switch && matches.get_flag(&key.negated_flag_name()) {
                 values = vec!["false".into()];
                 source = format!("--{}", key.negated_flag_name());

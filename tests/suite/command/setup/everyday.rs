@@ -33,7 +33,7 @@ fn short_name_applies_only_where_the_exact_name_is_refused(on: &'static Runtime)
     let _agent = start_agent(&laptop, "agent start --config agent.yaml");
     let request = "GET / HTTP/1.1\r\nhost: a\r\n\r\n";
     assert!(Run::of(&mut laptop.command("forward db --stdio"), request).out.contains("own"));
-    for command in ["status endpoints db", "status history db", "explain db"] {
+    for command in ["status endpoints db --json", "status history db", "explain db"] {
         assert!(laptop.run(command).ok().contains("alice-db"), "{command}");
     }
     assert!(laptop.run("rule set web --methods GET").ok().contains("alice-web"));
@@ -56,7 +56,7 @@ fn token_variable_goes_only_to_its_own_server(on: &'static Runtime) {
     assert!(other.code == Some(1) && other.err.contains("PICO_TOKEN is not used"), "{other:?}");
 
     let doctor = format!("doctor --url http://{}", server.upstream);
-    assert!(run(&doctor, &token).ok().contains("accepts the token"));
+    assert!(run(&doctor, &token).ok().contains("recognizes the token"));
     assert_eq!(run(&doctor, &token[..token.len() - 5]).code, Some(1));
     run(&doctor, &invite).refused("PICO_TOKEN");
 }
@@ -73,6 +73,10 @@ fn admin_without_the_admin_port_has_self_service(on: &'static Runtime) {
         let run = laptop.run(command);
         assert!(run.code == Some(1) && run.err.contains("ssh -L"), "{command}: {run:?}");
     }
+    // The system's resolver need not know the names below `localhost`.
+    let profile = laptop.path("config/profiles/ops@localhost.json");
+    let without_wildcard = fs::read_to_string(&profile).unwrap().replace("public_url", "unused");
+    fs::write(profile, without_wildcard).unwrap();
     assert!(laptop.run("doctor").ok().contains("ssh -L"));
 
     let mut dashboard = Client::connect(server.proxy);

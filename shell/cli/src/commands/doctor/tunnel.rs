@@ -52,7 +52,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
     let profile = &cx.target.profile;
     if has_fixed_names {
         return Ok(Outcome::Passed(format!(
-            "the server accepts the token; {}",
+            "the server recognizes the token; {}",
             describe_token(profile)
         )));
     }

@@ -27,8 +27,6 @@ pub static KEYS: LazyLock<Keys<Agent>> = LazyLock::new(|| Keys {
         ("connect.token-file", "File with the token to present to the server"),
         ("connect.tls.root-cas", "Additional CAs to trust for the server"),
         ("service.host-header", "Host header sent to the service"),
-        ("service.access.users-file", "Require HTTP Basic authentication"),
-        ("access-log.file", "Append one line per request to this file"),
         ("log.level", "off, error, warn, info or debug"),
     ],
     secret_names: &[
