@@ -18,7 +18,7 @@ pub(super) const PROFILE_NAME: &str = "from PICO_TOKEN";
 /// Returns the variable's login if it is for `url`, or without `url` if it is an invite. Fails if
 /// the variable is set, but must not be used.
 pub(super) fn read(url: Option<&str>) -> Result<Option<Invite>, String> {
-    let Ok(text) = env::var(NAME) else { return Ok(None) };
+    let Some(text) = env::var(NAME).ok().filter(|text| !text.is_empty()) else { return Ok(None) };
     // `pico forward` sends the token to this URL.
     let forward_url = env::var("PICO_URL").ok().filter(|own| !own.is_empty());
     if let Some((own, url)) = forward_url.as_deref().zip(url)

@@ -262,7 +262,7 @@ impl<S> Keys<S> {
         let name = selected.as_ref().filter(|_| invited.is_none()).map(|(name, _)| name.clone());
         selected = selected.map(|(name, profile)| (format!("profile {name}"), profile));
         let Some((from, profile)) = invited.or(selected) else {
-            errors.ok_or_record(check_default_server(prefix, layers));
+            warn_about_empty_token(prefix, layers);
             return;
         };
         if !is_explicit {
@@ -345,17 +345,17 @@ fn profile_from_invite(prefix: &str, layers: &Layers) -> Option<(String, Profile
     Some((from, Profile { url, proxy_url, ..Profile::default() }))
 }
 
-/// Checks that the server on this machine does not replace one that an empty variable was meant to
-/// name. A CI system passes a missing secret as an empty variable.
-fn check_default_server(prefix: &str, layers: &Layers) -> Result<(), String> {
-    let keys = ["url", "token", "token-file"].map(|key| format!("{prefix}{key}"));
-    let mut empty = keys.iter().filter_map(|key| layers.empty_source(key));
-    match empty.find(|from| from.starts_with("PICO_")) {
-        Some(variable) if !keys.iter().any(|key| layers.is_given(key)) => Err(format!(
-            "{variable} is empty, and nothing else names a server; set it, or remove it to use \
-             the server on this machine"
-        )),
-        Some(_) | None => Ok(()),
+/// Warns if the server on this machine may replace that of a missing invite. A CI system passes a
+/// missing secret as an empty variable.
+fn warn_about_empty_token(prefix: &str, layers: &mut Layers) {
+    if let Some(from) = layers.empty_source(&format!("{prefix}token"))
+        && !layers.is_given(&format!("{prefix}token-file"))
+    {
+        let warning = format!(
+            "{from}: {prefix}token is empty, so the server on this machine is used; set it to an \
+             invite, or remove it"
+        );
+        layers.other_warnings.push(warning);
     }
 }
 

@@ -8,7 +8,7 @@ pico_support::once!(
     short_name_applies_only_where_the_exact_name_is_refused,
     token_variable_goes_only_to_its_own_server,
     admin_without_the_admin_port_has_self_service,
-    empty_secret_and_mistaken_subcommand_are_errors,
+    empty_secret_and_mistaken_subcommand_are_reported,
 );
 
 fn serve(on: &'static Runtime, name: &str) -> (Machine, Server, Machine) {
@@ -85,11 +85,10 @@ fn admin_without_the_admin_port_has_self_service(on: &'static Runtime) {
     assert!(dashboard.response("GET").text().contains(r#""scope": "manage""#));
 }
 
-fn empty_secret_and_mistaken_subcommand_are_errors(on: &'static Runtime) {
+fn empty_secret_and_mistaken_subcommand_are_reported(on: &'static Runtime) {
     let job = Machine::new(on, "empty-secret");
-    for (command, variable) in [("http 1", "PICO_CONNECT_TOKEN"), ("forward a 0", "PICO_TOKEN")] {
-        Run::of(job.command(command).env(variable, ""), "").refused(variable);
-    }
+    let run = Run::of(job.command("config show agent").env("PICO_CONNECT_TOKEN", ""), "");
+    assert!(run.code == Some(0) && run.err.contains("PICO_CONNECT_TOKEN"), "{run:?}");
     let run = job.run("invite list");
     assert!(run.code == Some(1) && run.err.contains("pico tenant list"), "{run:?}");
 }
