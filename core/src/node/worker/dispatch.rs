@@ -181,7 +181,9 @@ impl Worker {
                 self.offer_shortcut(tunnel, entry_node);
             }
             ToWorker::ReportAccess(conn, report) => {
-                self.conns.with_agent(&self.io, conn, |agent, _| agent.send_access_report(&report));
+                self.conns.with_agent(&self.io, conn, |agent, _| {
+                    agent.send_access_report(*report, &self.io.snapshot.rules);
+                });
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
             ToWorker::NodeDistances(distances) => self.router.nodes_mut().set_distances(distances),

@@ -7,6 +7,7 @@ use crate::node::kit::{Agent, At};
 use crate::node::management_kit::UNIX;
 use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::host::Port;
+use pico_core::log_event::Restriction;
 use serde_json::json;
 use std::time::Duration;
 
@@ -95,6 +96,25 @@ fn agent_cannot_lift_the_token_of_a_rule() {
     site.ok("PUT /rules/acme-db", r#"{"access": "token"}"#);
     assert_eq!([TOKEN, &bob].map(|login| site.visit(CONNECT, login)), [200, 403]);
     assert_eq!(audience(&mut site), "owner's token");
+}
+
+#[test]
+fn agent_learns_that_a_rule_refuses_its_colleagues() {
+    let site = &mut Deployment::new(1);
+    let mut options = listener("acme-db", "tcp allow-bob");
+    options.colleagues.insert("dave".into());
+    let agent = site.start(options);
+    for (users, expected) in [
+        (json!(["carol"]), [false, true]),
+        (json!(["bob"]), [true, true]),
+        (json!(["bob", "carol", "dave"]), [true, false]),
+    ] {
+        site.ok("PUT /rules/acme-db?confirm=true", &json!({ "allow": users }).to_string());
+        site.pass(Duration::from_millis(100));
+        let reported = &site.agents[agent].access.restrictions;
+        let kinds = [Restriction::Login, Restriction::Token];
+        assert_eq!(kinds.map(|kind| reported.contains(&kind)), expected, "{users}");
+    }
 }
 
 #[test]

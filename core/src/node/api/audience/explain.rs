@@ -216,7 +216,9 @@ fn describe(
         }
         Requirement::Private(_) => "clients need a token of the endpoint's user".into(),
         Requirement::Colleagues(_) => {
-            "clients need a token of the endpoint's user, or the login of a user in --allow".into()
+            "clients need a token of the endpoint's user, or the login of a user in --allow whom no \
+             rule excludes"
+                .into()
         }
         Requirement::AgentCredentials(_) => {
             "clients need a password, login or private link, unless the agent exempts the path"

@@ -16,6 +16,7 @@ use super::silence::SilenceDetector;
 use super::streams::{Streams, refusal_reset};
 use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Revocation, Token};
+use crate::access::endpoints::Rules;
 use crate::access::quotas::Owner;
 use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
@@ -174,13 +175,16 @@ impl AgentConnection {
     }
 
     /// Reports to the agent who can reach its endpoint, if the tunnel is open.
-    pub(in crate::node) fn send_access_report(&mut self, report: &AccessReport) {
+    pub(in crate::node) fn send_access_report(&mut self, mut report: AccessReport, rules: &Rules) {
+        if let Some(registration) = &self.registration {
+            registration.report_refused_colleagues(&mut report, rules);
+        }
         if let Stage::Open(tunnel) = &mut self.stage {
-            tunnel.send_access_report(report);
+            tunnel.send_access_report(&report);
         }
         if let Some(registration) = &mut self.registration {
             registration.unpublished_report =
-                report.is_unpublished().then(|| Box::new((report.clone(), Throttle::default())));
+                report.is_unpublished().then(|| Box::new((report, Throttle::default())));
         }
     }
 

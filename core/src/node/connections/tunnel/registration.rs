@@ -3,6 +3,7 @@
 use super::agent_distance::DistanceMeter;
 use super::silence::SilenceDetector;
 use crate::access::auth::Token;
+use crate::access::endpoints::{Authentication, Rules};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -16,7 +17,7 @@ use crate::node::connections::connection::Action;
 use crate::node::model::access::Lease;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
-use crate::protocols::protection::AccessReport;
+use crate::protocols::protection::{AccessReport, Restriction};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{DurationHeaderName, Request};
 use crate::protocols::rpc;
@@ -103,6 +104,21 @@ impl Registration {
             Some(false) => {}
         }
         self.origin.is_declared
+    }
+
+    /// Corrects a report if the endpoint's rule lists other users than the agent does. The control
+    /// plane cannot do that, because it does not have the agent's list.
+    pub(super) fn report_refused_colleagues(&self, report: &mut AccessReport, rules: &Rules) {
+        let Some(colleagues) = &self.origin.colleagues else { return };
+        let Some(rule) = rules.of_raw(self.key.id.as_str()) else { return };
+        let Authentication::Login(allowed) = rule.authentication() else { return };
+        if !report.has(Restriction::Login) || colleagues.names.is_subset(allowed.colleagues()) {
+            return;
+        }
+        if colleagues.names.is_disjoint(allowed.colleagues()) {
+            report.restrictions.retain(|kind| *kind != Restriction::Login);
+        }
+        report.restrictions.push(Restriction::Token);
     }
 
     /// Returns the report to repeat after a call was refused for its mark. The agent never receives

@@ -194,7 +194,11 @@ impl Precedence {
                 continue;
             }
             let before = tunnel.report.replace(report.clone());
-            if tunnel.state.wants_access_reports && before.as_ref() != Some(&report) {
+            // The worker compares an agent's colleagues with the rule, which may have changed. An
+            // agent takes the repetition of an unpublished endpoint's report for a refused client.
+            let may_differ = before.as_ref() != Some(&report)
+                || tunnel.state.has_colleagues && !report.is_unpublished();
+            if tunnel.state.wants_access_reports && may_differ {
                 let message = ToWorker::ReportAccess(conn, report.clone().into());
                 out.push_back(Action::Send(worker, message));
             }

@@ -7,8 +7,13 @@ use pico_core::log_event::{ListenerAccess, Restriction};
 pub(super) fn lines(name: &str, service: &str, access: &ListenerAccess) -> Vec<String> {
     let mut lines = vec![format!("Access     {name}{}", describe(service, access))];
     if !access.colleagues.is_empty() {
-        let is_effective = access.restrictions.contains(&Restriction::Login);
-        let note = if is_effective { "" } else { COLLEAGUES_REFUSED_MESSAGE };
+        let note = if !access.restrictions.contains(&Restriction::Login) {
+            COLLEAGUES_REFUSED_MESSAGE
+        } else if access.restrictions.contains(&Restriction::Token) {
+            " (the endpoint's rule refuses some of them)"
+        } else {
+            ""
+        };
         lines.push(format!("Allowed    {name}{}{note}", access.colleagues.join(", ")));
     }
     if !access.public_paths.is_empty() {
