@@ -82,6 +82,17 @@ fn long_polls_and_slow_services_keep_their_concurrency() {
 }
 
 #[test]
+fn few_fast_requests_do_not_limit_the_concurrency_of_slow_ones() {
+    for fast in [0, 19] {
+        let mut latencies = [300; 20];
+        latencies[fast] = 5;
+        let (time, _) = burst(300, MANY, &latencies);
+        // Six connections would need 14 s.
+        assert!(time <= 5000, "{time} ms, {latencies:?}");
+    }
+}
+
+#[test]
 fn waiting_calls_delay_no_other_client_and_fail_with_the_dials_before_them() {
     let (mut rig, mut node) = up();
     let calls = [(); 20].map(|()| get(&mut rig, &mut node, "192.0.2.1"));

@@ -10,6 +10,7 @@
 //! - The service has not responded for a while, as with long polls.
 //! - The service is slow, but responds out of order, or its latency does not grow with the number
 //!   of requests. TCP Vegas detects a queue in the latter way.
+//! - The service is very slow for some requests, and has responded out of order before.
 
 use crate::agent::backends::BackendKey;
 use crate::agent::calls::CallId;
@@ -44,6 +45,8 @@ struct Burst {
     min_latency: Duration,
     /// An estimate of how many requests the service has handled without queuing them.
     concurrency: usize,
+    /// Whether a response has overtaken another, which a single-threaded service cannot cause.
+    has_reordered: bool,
 }
 
 #[derive(Debug)]
@@ -153,6 +156,7 @@ impl Burst {
             progressed_at: now,
             min_latency: Duration::MAX,
             concurrency: 0,
+            has_reordered: false,
         }
     }
 
@@ -161,10 +165,14 @@ impl Burst {
         self.progressed_at = now;
         self.min_latency = self.min_latency.min(latency);
         let was_queued = overtaken == 0 && latency > self.min_latency + self.min_latency / 4;
-        if was_queued || self.min_latency < FAST_LATENCY {
-            self.concurrency = self.concurrency.saturating_sub(1);
-        } else {
+        let is_fast = self.min_latency < FAST_LATENCY;
+        self.has_reordered |= overtaken > 0;
+        // A few cheap requests, such as health checks, make the shortest latency meaningless.
+        let is_slow_request = self.has_reordered && latency >= SLOW_LATENCY;
+        if is_slow_request || !(was_queued || is_fast) {
             self.concurrency += 1 + overtaken;
+        } else {
+            self.concurrency = self.concurrency.saturating_sub(1);
         }
     }
 
@@ -194,6 +202,9 @@ const SILENCE_MAX: Duration = Duration::from_millis(500);
 /// A service that responds within this time releases enough calls with its responses. More
 /// connections would overflow its backlog whenever it pauses.
 const FAST_LATENCY: Duration = Duration::from_millis(40);
+/// A latency that six requests for files do not reach at a threaded development server, which needs
+/// less than 10 ms for each.
+const SLOW_LATENCY: Duration = Duration::from_millis(150);
 /// The time between two steps, in which a service can accept the connections of the first.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(20);
 /// A step adds this fraction of the estimated concurrency, so that 1,000 connections take a second.
