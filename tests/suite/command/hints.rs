@@ -139,7 +139,8 @@ fn generic_error_page_of_a_working_service_yields_no_hint(on: &'static Runtime) 
     let agent = start(on, &server, "generic", &[format!("addr: '{}'", service.address)]);
     let errors =
         [(400, "400: Bad Request"), (400, "host is missing"), (403, "Forbidden"), (403, "")];
-    for (status, body) in [(200, "")].into_iter().chain(errors) {
+    let page = "p { color: red }\n".repeat(40) + "<script>init({ apiHost: '/' })</script>";
+    for (status, body) in [(200, ""), (403, page.as_str())].into_iter().chain(errors) {
         exchange(&server, &service, ("e0", "/"), &response(status, body));
     }
     assert_eq!(hints(agent), [""; 0]);

@@ -190,9 +190,12 @@ impl SignatureSearch {
     /// Returns whether the response blames the host, or forbids access without giving a reason.
     fn has_general_sign(&self, end: bool) -> bool {
         let lacks_reason = end && self.tail.trim_ascii().is_empty() || self.has("Forbidden");
+        // The scripts of an application's own error page often have names such as `apiHost`.
+        let is_message = SEARCHED_BODY_BYTES_MAX - self.remaining <= MESSAGE_BYTES_MAX;
         match self.status {
             400 => self.has_only_failed && mentions_host(&self.tail),
-            403 => self.has_only_failed && lacks_reason || mentions_host(&self.tail),
+            403 if self.has_only_failed => lacks_reason || mentions_host(&self.tail),
+            403 => is_message && mentions_host(&self.tail),
             _ => false,
         }
     }
@@ -276,5 +279,7 @@ const AIOHTTP_REJECTION: &str = "400: Bad Request";
 const NEXTJS_REJECTION: &str = "Unauthorized";
 /// An upper bound on the length of a signature.
 const SIGNATURE_MAX_BYTES: usize = 64;
+/// An upper bound on the length of a body that is only a message, and not a page.
+const MESSAGE_BYTES_MAX: usize = 512;
 /// How much of a body is searched. The error page of Rails starts with several KiB of styles.
 const SEARCHED_BODY_BYTES_MAX: usize = 32 * 1024;
