@@ -1,6 +1,6 @@
 //! Estimates the network distance to other members from the round trips of probes.
 
-use super::machine::Machine;
+use super::members::Members;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -28,10 +28,10 @@ impl Distance {
     }
 }
 
-impl Machine {
+impl Members {
     /// Records the round trip of a direct ping.
     pub(super) fn record_distance(&mut self, member: InstanceId, rtt: Duration) {
-        let Some(known) = self.members.get_mut(member) else { return };
+        let Some(known) = self.entries.get_mut(member) else { return };
         if let Some(distance) = &mut known.distance {
             self.has_distance_changes |= distance.update(rtt);
         } else {
@@ -41,12 +41,12 @@ impl Machine {
     }
 
     /// Returns the distances to the members, if any has changed since the last call.
-    pub(crate) fn take_distances(&mut self) -> Option<BTreeMap<InstanceId, Duration>> {
+    pub(super) fn take_distances(&mut self) -> Option<BTreeMap<InstanceId, Duration>> {
         if !core::mem::take(&mut self.has_distance_changes) {
             return None;
         }
         // A member that was declared dead keeps its distance if it returns.
-        let members = self.members.by_name();
+        let members = self.by_name();
         Some(members.filter_map(|one| Some((one.member.boot, one.distance?.reported))).collect())
     }
 }

@@ -247,8 +247,6 @@ pub struct Machine {
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
     pub(super) unix_time: Option<crate::basics::unix_time::UnixTime>,
-    /// Whether the distance to a member has changed since the distances were last taken.
-    pub(super) has_distance_changes: bool,
     pub(super) timers: TimerQueue<TimerKey>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counters: Counts,
@@ -311,7 +309,6 @@ impl Machine {
             rng: seed.fork("gossip").into_rng(),
             clock: Monotonic::starting_at(now),
             unix_time: None,
-            has_distance_changes: false,
             timers: TimerQueue::new(),
             actions: VecDeque::new(),
             counters: Counts::default(),
@@ -344,6 +341,11 @@ impl Machine {
         if let Some(seal) = &mut self.cipher {
             seal.set_keys(keys);
         }
+    }
+
+    /// Returns the distances to the members, if any has changed since the last call.
+    pub(crate) fn take_distances(&mut self) -> Option<BTreeMap<InstanceId, Duration>> {
+        self.members.take_distances()
     }
 
     /// Returns a random nonzero duration of at most `span`, for jitter.

@@ -32,6 +32,8 @@ pub(super) struct Members {
     suspect_count: usize,
     /// A change counter, used to list the most recently changed members first.
     change_serial: u64,
+    /// Whether the distance to a member has changed since the distances were last taken.
+    pub(super) has_distance_changes: bool,
 }
 
 /// An entry in the membership table: a member's record and this node's local data about it.

@@ -360,7 +360,7 @@ impl Machine {
             known.udp_misses = 0;
             let took = self.clock.now().since(ping.sent_at);
             known.rtt = Some(known.rtt.map_or(took, |rtt| (rtt * 7 + took) / 8));
-            self.record_distance(from.instance, took);
+            self.members.record_distance(from.instance, took);
         }
         match ping.purpose {
             PingPurpose::Probe => self.probe_succeeded(from.instance),
