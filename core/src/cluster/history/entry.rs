@@ -24,6 +24,17 @@ impl Agent {
     /// A part of that endpoint's name. A refused agent has not sent its software name yet.
     pub const DOCTOR_ENDPOINT_MARK: &str = "doctor-test-";
 
+    /// Returns whether a name has the mark of `pico doctor`, followed by its two random words.
+    pub(crate) fn is_doctor_endpoint(name: &str) -> bool {
+        let Some((_, words)) = name.rsplit_once(Self::DOCTOR_ENDPOINT_MARK) else { return false };
+        let shape = words.bytes().map(|letter| match letter {
+            b'a' | b'i' | b'o' | b'u' => b'v',
+            b'-' => b'-',
+            _ => b'c',
+        });
+        shape.collect::<Vec<_>>().starts_with(b"cvcvc-cvcvc")
+    }
+
     /// Describes an agent. Long texts are truncated.
     pub fn new(instance: Option<u64>, address: IpAddr, identity: &Identity, subject: &str) -> Self {
         let name = truncated(&identity.id);

@@ -130,7 +130,7 @@ fn refusal_of_the_test_of_pico_doctor_is_no_problem() {
     let mut rig = rig();
     refuse(&mut rig, "ann-doctor-test-babab-dadad", Cause::TokenRejected);
     assert_eq!(problems(&mut rig), [""; 0]);
-    refuse(&mut rig, "ann-doctor", Cause::TokenRejected);
+    refuse(&mut rig, "ann-doctor-test-results", Cause::TokenRejected);
     assert_eq!(problems(&mut rig), ["refused token_rejected 192.0.2.1"]);
 }
 

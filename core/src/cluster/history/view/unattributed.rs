@@ -165,7 +165,7 @@ impl View<'_> {
         let mut seen: BTreeMap<_, _> = addresses.map(|at| (at, Vec::new())).collect();
         let count = if seen.is_empty() { 0 } else { usize::MAX };
         for (id, summary, is_online) in self.summaries().take(count) {
-            if id.as_str().contains(crate::cluster::history::Agent::DOCTOR_ENDPOINT_MARK) {
+            if crate::cluster::history::Agent::is_doctor_endpoint(id.as_str()) {
                 continue;
             }
             for address in &summary.addresses {

@@ -18,7 +18,7 @@ pub(super) fn check_refused_connections(list: &mut List, history: &View<'_>, cx:
     for UnattributedEvent { item, mut endpoints, endpoints_total, .. } in
         history.unattributed(cx.now, window).items
     {
-        let is_test = endpoints.iter().any(|name| name.contains(Agent::DOCTOR_ENDPOINT_MARK));
+        let is_test = endpoints.iter().any(|name| Agent::is_doctor_endpoint(name));
         if let (Some(cause), Some(address)) = (item.reason, item.who.address)
             && !is_test
             && !cause.is_deliberate()
