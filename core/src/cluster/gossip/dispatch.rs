@@ -231,8 +231,7 @@ impl Machine {
         }
     }
 
-    /// Returns the highest generation (a node's start time) that this node accepts in a member
-    /// record.
+    /// Returns the highest generation that this node accepts in a member record.
     ///
     /// The limit grows with uptime. A node that finds a higher generation under its own node ID
     /// adopts that generation plus one, which a fixed limit could reject.
