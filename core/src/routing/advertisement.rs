@@ -49,7 +49,7 @@ pub struct Advertisement {
     /// The strongest protection of a node's agents, or `Unspecified` if the node only has outranked
     /// agents (`spec/precedence.md`). Precedence determines it, so a single tunnel has none.
     pub(crate) protection: Option<Protection>,
-    /// Whether a private agent admits other users. Only the reports of access depend on this.
+    /// Whether a private agent admits other users.
     pub(crate) has_colleagues: bool,
     /// Set if an agent is a standby or sticky. All nodes then list the endpoint's replicas.
     pub(crate) roles: Option<Roles>,
@@ -196,6 +196,7 @@ impl Advertisement {
             && !self.is_moving
             && self.protection.unwrap_or_default() >= state.protection
             && self.declaration >= state.declaration
+            && (self.has_colleagues || !state.has_colleagues)
     }
 
     /// Returns `true` if at least one tunnel is available.
@@ -239,5 +240,12 @@ mod tests {
         };
         let tunnels = states.iter().map(Advertisement::of_tunnel);
         assert_eq!(Advertisement::of_node(tunnels, false, None), expected);
+    }
+
+    #[test]
+    fn only_an_agent_with_colleagues_replaces_one_with_colleagues() {
+        let shared = TunnelState { has_colleagues: true, ..TunnelState::default() };
+        assert!(Advertisement::of_tunnel(&shared).can_replace(&shared));
+        assert!(!Advertisement::default().can_replace(&shared));
     }
 }

@@ -82,10 +82,10 @@ impl Routes {
         tunnel: &TunnelState,
         other: Target,
     ) -> bool {
-        self.replicas(endpoint).is_none_or(|all| {
-            all.at(other).iter().any(|route| {
-                Some(route.replica) == tunnel.replica && route.condition == Condition::Responsive
-            })
+        // The routes lack the replicas until the first standby or sticky agent has registered.
+        let Some(all) = self.replicas(endpoint) else { return !tunnel.role().is_special() };
+        all.at(other).iter().any(|route| {
+            Some(route.replica) == tunnel.replica && route.condition == Condition::Responsive
         })
     }
 

@@ -94,6 +94,8 @@ fn spare_tunnel_gives_way_before_an_idle_client() {
 #[test]
 fn closed_spare_is_refused_until_there_is_room_but_a_needed_tunnel_is_not() {
     const PUBLIC: &str = "X-Pico-Audience: public";
+    const STANDBY: &str = "X-Pico-Replica: 0000000000000001.0000000000000001.1";
+    const RUN: &str = "X-Pico-Run: 0000000000000001.0000000000000001.00000001.00000001";
     let mut c = pair(1);
     let others = crowd(&mut c.nodes[0], LIMIT - ENDPOINTS + 1);
     let spare = format!("e{}", closed(&c, 0)[0]);
@@ -101,10 +103,12 @@ fn closed_spare_is_refused_until_there_is_room_but_a_needed_tunnel_is_not() {
     rig.lose(others[0]);
     let refusal = register(rig, &spare, PUBLIC);
     assert!(refusal.starts_with("http/1.1 429 ") && !refusal.contains("retry-after"), "{refusal}");
-    for (endpoint, header) in [("new", PUBLIC), (&spare, "X-Pico-Protection: password")] {
-        let response = register(rig, endpoint, header);
+    assert!(register(rig, "new", PUBLIC).starts_with("http/1.1 101 "));
+    for header in ["X-Pico-Protection: password", STANDBY, RUN] {
+        let response = register(rig, &spare, header);
         assert!(response.starts_with("http/1.1 101 "), "{response}");
     }
+    assert!(register(rig, &spare, RUN).starts_with("http/1.1 429 "), "the run is no longer new");
     rig.lose(others[1]);
     assert_eq!(Agent::online(rig, 0, &spare).closed, None);
 }

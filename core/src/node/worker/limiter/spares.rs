@@ -13,6 +13,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::basics::time::Instant;
 use crate::node::connections::tunnel::agent::{AgentConnection, TunnelProfile};
+use crate::protocols::agent_run::AgentRun;
 use crate::routing::{EndpointId, Target};
 
 /// The tunnels of a worker that can give way, as of the last scan.
@@ -25,6 +26,8 @@ pub(super) struct Spares {
     next_scan_at: Instant,
     /// When the agents that were last asked to move have had the time to do so.
     next_move_at: Instant,
+    /// The runs that have registered while the worker was crowded.
+    known_runs: BTreeSet<AgentRun>,
 }
 
 /// How much an endpoint depends on a tunnel of this node.
@@ -70,6 +73,14 @@ impl Spares {
     /// A preferred tunnel may displace a spare. Each node thereby gets the tunnels that make some of
     /// the other nodes' tunnels spare, and no node is left with only those that it cannot close.
     pub(super) fn admits(&mut self, worker: &Occupancy<'_>, tunnel: &TunnelProfile) -> bool {
+        let limit = worker.io.config.limits.connections;
+        if self.known_runs.len() >= limit {
+            self.known_runs.clear();
+        }
+        // A new run may supersede the agent that serves the endpoint with outdated credentials.
+        if tunnel.state.sharing.run.is_some_and(|run| self.known_runs.insert(run)) {
+            return true;
+        }
         let displaceable = match need(worker, tunnel) {
             Need::Sole => return true,
             Need::Spare => 0,
@@ -79,7 +90,7 @@ impl Spares {
             }
         };
         let count = worker.conns.len().saturating_sub(displaceable);
-        !uses_reserve(count, worker.io.config.limits.connections)
+        !uses_reserve(count, limit)
     }
 
     fn scan_if_due(&mut self, worker: &Occupancy<'_>) {
