@@ -1,7 +1,7 @@
 //! Draining and rebalancing with many agents.
 
 use core::time::Duration;
-use pico_core::log_event::{LogEvent, StrandedCause};
+use pico_core::log_event::{DisconnectReason, LogEvent, StrandedCause};
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
@@ -99,4 +99,15 @@ fn node_that_restarts_last_regains_tunnels_behind_several_addresses() {
         let held = upstreams.filter(|upstream| !upstream.place.is_remote()).count();
         assert!((25..=65).contains(&held), "{held} of 150 tunnels");
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn rolling_restart_needs_room_for_only_one_tunnel_per_endpoint() {
+    // Two nodes have room for 120 of the 150 tunnels.
+    let run = until_heal(scenario("rolling-addresses", &["shape.connections=60"]));
+    let mut events = run.world.log_events().iter().map(|(_, _, event)| event);
+    assert!(events.any(|event| {
+        matches!(event, LogEvent::TunnelDown { why: DisconnectReason::Status(429), .. })
+    }));
 }

@@ -1,7 +1,6 @@
 //! Registers, moves and removes a worker's tunnels, including shortcuts.
 
 use super::connections::Kind;
-use super::limiter::Limiter;
 use super::reporter::Count;
 use super::shedder::Relief;
 use super::{Worker, tunnels};
@@ -23,8 +22,7 @@ impl Worker {
     /// port.
     pub(super) fn register_agent(&mut self, conn: ConnId, admitted: AdmittedRegistration) {
         let admission = Admission::new(false, &self.io.config, &self.io.snapshot);
-        let is_crowded = Limiter::is_crowded(&self.io, self.conns.len());
-        self.limiter.take_provisional(conn);
+        let count = self.conns.len();
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted_count += 1;
@@ -32,7 +30,7 @@ impl Worker {
         let (peer, http) = client.take_parts();
         let seed = self.io.seed.fork_at("upstream", self.accepted_count);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
-        agent.needs_room_check = is_crowded;
+        agent.needs_room_check = self.limiter.begin_handshake(&self.io, conn, count);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.authorizer.index_holder(conn, &entry.kind, None);
@@ -50,6 +48,7 @@ impl Worker {
         bypassed_node: Option<InstanceId>,
     ) {
         self.tunnels.add(conn, key.clone());
+        self.limiter.end_admission(conn);
         self.reporter.count(Count::TunnelOpened);
         self.with_authorizer(|authorizer, cx| authorizer.track_tunnel(cx, conn, &key.id));
         if let Some(instance) = bypassed_node {

@@ -182,7 +182,7 @@ impl Worker {
             self.forget_udp_flow(conn);
         }
         self.authorizer.remove_connection(conn);
-        self.limiter.take_provisional(conn);
+        self.limiter.end_admission(conn);
         self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.remove(link.instance_id(), conn);
@@ -222,7 +222,8 @@ impl Worker {
             Port::Upstream => {
                 let seed = self.io.seed.fork_at("upstream", self.accepted_count);
                 let mut agent = AgentConnection::new(now, peer, seed, admission);
-                agent.needs_room_check = Limiter::is_crowded(&self.io, self.conns.len() + 1);
+                agent.needs_room_check =
+                    self.limiter.begin_handshake(&self.io, conn, self.conns.len() + 1);
                 Kind::Agent(Box::new(agent))
             }
             Port::Admin => {

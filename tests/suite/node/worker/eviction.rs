@@ -101,6 +101,19 @@ fn client_flood_leaves_connection_slots_for_agents() {
 }
 
 #[test]
+fn flood_of_reconnecting_agents_leaves_room_for_clients() {
+    let (mut rig, mut agent) = node(63);
+    for _ in 0..3 {
+        let early = rig.accept(0, Port::Proxy);
+        for _ in 0..200 {
+            rig.accept(0, Port::Upstream);
+        }
+        rig.receive(early, GET.as_bytes());
+        agent.called(&mut rig);
+    }
+}
+
+#[test]
 fn idle_admin_connections_are_evicted() {
     let (mut rig, mut agent) = node(2);
     let all = [(); 100].map(|()| {
@@ -136,7 +149,7 @@ fn silent_agent_and_admin_connections_can_be_evicted_after_one_second() {
 #[test]
 fn failed_eviction_scan_of_many_connections_is_not_repeated_immediately() {
     let (mut rig, mut agent) = node(1_000);
-    let silent = [(); 1_000].map(|()| rig.accept(0, Port::Upstream));
+    let silent = [(); 1_000].map(|()| rig.accept(0, Port::Admin));
     let half = Duration::from_micros(500);
     for wait in [SECOND.saturating_sub(half), half] {
         rig.pass(wait);

@@ -54,6 +54,8 @@ pub(super) struct Limiter {
     sessions: IdleSessions,
     /// The clients that were accepted beyond the connection limit, until their first call.
     provisional: BTreeSet<ConnId>,
+    /// The agents that connected near the connection limit, until their tunnels serve.
+    handshakes: BTreeSet<ConnId>,
     /// The data that the connections hold, for the memory budget.
     ledger: Ledger<ConnId>,
 }
@@ -97,6 +99,7 @@ impl Limiter {
             eviction_candidates: EvictionCandidates::default(),
             sessions: IdleSessions::default(),
             provisional: BTreeSet::new(),
+            handshakes: BTreeSet::new(),
             ledger: Ledger::new(io.now(), &io.config.memory),
         }
     }
@@ -261,7 +264,7 @@ impl Limiter {
     /// Returns what to evict next to make room for a new connection on `port`, if anything.
     ///
     /// Closing a spare tunnel or an idle connection loses nothing, and resetting a stalled one loses
-    /// its requests. UDP flows rank in between. Idle sessions come last.
+    /// its requests. UDP flows rank in between. Agents' handshakes and idle sessions follow.
     pub(super) fn next_eviction(
         &mut self,
         worker: &Occupancy<'_>,
@@ -288,13 +291,24 @@ impl Limiter {
         {
             return Some(Eviction::Flow(flow));
         }
-        // Otherwise the new clients of a small tenant would evict each other.
+        // When a node stops, its agents dial the others all at once, mostly for spare tunnels.
+        let are_callers_few = worker.conns.caller_count() < limit / 16;
+        let handshakes_kept = if are_callers_few { 0 } else { HANDSHAKES_KEPT };
+        let has_excess_handshakes = self.handshakes.len() > handshakes_kept;
+        // A new client, which may be about to send its request, is the last to give way.
         inactive.take_if(|(_, order)| {
-            matches!(order, EvictionOrder::RecentlyIdle(_)) && self.sessions.has_candidate(worker)
+            matches!(order, EvictionOrder::RecentlyIdle(_))
+                && (has_excess_handshakes
+                    || are_callers_few && port == Port::Upstream
+                    || self.sessions.has_candidate(worker))
         });
+        let established = worker.conns.len().saturating_sub(self.handshakes.len());
         let conn = match inactive {
             Some((conn, _)) => conn,
-            None if worker.conns.len() < limit.saturating_add(PROVISIONAL_MAX) => return None,
+            None if has_excess_handshakes && port != Port::Upstream => {
+                self.handshakes.pop_last()?
+            }
+            None if established < limit.saturating_add(PROVISIONAL_MAX) => return None,
             None => self.sessions.next(worker, None)?,
         };
         Some(Eviction::Connection(conn))
@@ -337,9 +351,21 @@ impl Limiter {
         self.sessions.next(worker, Some(endpoint))
     }
 
-    /// Returns whether a worker with `count` connections may have to refuse a spare tunnel.
-    pub(super) fn is_crowded(io: &Io, count: usize) -> bool {
-        spares::uses_reserve(count, io.config.limits.connections)
+    /// Records the start of an agent's handshake, which brings the worker to `count` connections.
+    /// Returns whether the worker is crowded, and may have to refuse a spare tunnel.
+    pub(super) fn begin_handshake(&mut self, io: &Io, conn: ConnId, count: usize) -> bool {
+        self.provisional.remove(&conn);
+        let is_crowded = spares::uses_reserve(count, io.config.limits.connections);
+        if is_crowded {
+            self.handshakes.insert(conn);
+        }
+        is_crowded
+    }
+
+    /// Records that a connection has become a serving tunnel, or has closed.
+    pub(super) fn end_admission(&mut self, conn: ConnId) {
+        self.provisional.remove(&conn);
+        self.handshakes.remove(&conn);
     }
 
     /// Returns whether a crowded worker has room for a new tunnel.
@@ -399,3 +425,5 @@ fn scan_interval(count: usize) -> Duration {
 /// How far the connections may exceed the limit before an idle session gives way to any newcomer.
 /// Provisional clients and agents must not use up the overflow, beyond which clients are dropped.
 const PROVISIONAL_MAX: usize = OVERFLOW_CONNECTIONS / 4;
+/// The number of agents' handshakes that never give way to a flood of clients.
+const HANDSHAKES_KEPT: usize = OVERFLOW_CONNECTIONS / 8;
