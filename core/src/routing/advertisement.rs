@@ -11,6 +11,7 @@ use crate::protocols::replica::{Replica, ReplicaRole};
 
 /// What a tunnel's agent has stated, and what the node has observed about that agent.
 #[derive(Clone, Copy, Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct TunnelState {
     /// Whether the agent is paused, or its service is unhealthy.
     pub(crate) health: AgentState,

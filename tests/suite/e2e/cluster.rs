@@ -132,7 +132,7 @@ fn first_request_to_a_joining_node_waits_for_its_routes(on: &Runtime) {
     let request = std::thread::spawn(move || client.call("GET", "/", "web", "").status);
     assert_eq!(Client::connect(second.admin).call("GET", "/ready", "", "").status, 503);
     first.process.resume();
-    assert_eq!(request.join().unwrap(), 200);
+    assert_eq!(request.join().expect("a response"), 200);
 }
 
 fn a_node_that_is_cut_off_fails_only_the_check_that_requires_peers(on: &Runtime) {

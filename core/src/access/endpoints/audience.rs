@@ -364,10 +364,9 @@ impl Comparer {
         };
         match (new, old) {
             // A token also passes a login.
-            (Token | Private(_), Token)
+            (Token | Private(_), Token | Login(_))
             | (Certificate, Certificate)
-            | (Local, Local)
-            | (Token | Private(_), Login(_)) => true,
+            | (Local, Local) => true,
             (Password(new), Password(old)) => {
                 let key = [new.allocation_id(), old.allocation_id()];
                 *self.has_no_new_users.entry(key).or_insert_with(|| new.is_subset_of(old))

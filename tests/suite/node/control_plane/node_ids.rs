@@ -28,7 +28,7 @@ fn start_twin(cluster: &mut Cluster, node: usize, through: Option<usize>, starte
 
 /// Returns the instance that node 0 knows under the ID of node 1.
 fn holder(cluster: &Cluster) -> InstanceId {
-    cluster.nodes[0].node.gossip().last_of(&gossip_settings(1).id).unwrap().boot
+    cluster.nodes[0].node.gossip().last_of(&gossip_settings(1).id).expect("a known ID").boot
 }
 
 #[track_caller]

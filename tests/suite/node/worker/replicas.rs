@@ -17,7 +17,7 @@ fn visit(site: &mut Deployment, peer: &str, protocol: &str) -> Option<usize> {
 /// Returns the agent of each of 16 clients, whose source port is `port`.
 fn assignment(site: &mut Deployment, protocol: &str, port: u16) -> Vec<usize> {
     let peers = (1..=16).map(|client| format!("203.0.113.{client}:{port}"));
-    peers.map(|peer| visit(site, &peer, protocol).unwrap()).collect()
+    peers.map(|peer| visit(site, &peer, protocol).expect("a replica")).collect()
 }
 
 const PROTOCOLS: [(&str, &str); 3] = [("http", "public"), ("tcp", "tcp port"), ("udp", "udp port")];

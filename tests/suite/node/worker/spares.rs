@@ -68,13 +68,17 @@ fn two_nodes_that_fill_at_once_leave_each_endpoint_one_tunnel() {
         let mut c = pair(workers);
         let early = crowd(&mut c.nodes[0], LIMIT - ENDPOINTS);
         assert!(closed(&c, 0).is_empty(), "nothing is closed below the limit");
-        early.into_iter().for_each(|at| c.nodes[0].lose(at));
+        for at in early {
+            c.nodes[0].lose(at);
+        }
         for rig in &mut c.nodes {
-            crowd(rig, LIMIT).into_iter().for_each(|at| rig.lose(at));
+            for at in crowd(rig, LIMIT) {
+                rig.lose(at);
+            }
         }
         let mut all = [closed(&c, 0), closed(&c, 1)].concat();
         all.sort_unstable();
-        assert_eq!(all, Vec::from_iter(0..ENDPOINTS));
+        assert_eq!(all, (0..ENDPOINTS).collect::<Vec<_>>());
         let endpoint = closed(&c, 0)[0];
         c.ask(0, 0, &format!("GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: e{endpoint}\r\n\r\n"));
         c.called(ENDPOINTS + endpoint);

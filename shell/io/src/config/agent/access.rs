@@ -203,11 +203,11 @@ impl ServiceAccess {
         let rule = self.keys.clone().validate(id.into(), false, false);
         let rule = rule.map_err(|why| why.to_string())?;
         Key::find("allow").expect("a key of rules").unset(&mut self.keys);
-        match rule.authentication {
-            Authentication::Login(list) if list.has_accounts() => Err(NO_ACCOUNTS_FOR_TCP.into()),
-            Authentication::Login(list) => Ok(list.colleagues().clone()),
-            _ => Ok(BTreeSet::new()),
+        let Authentication::Login(list) = rule.authentication else { return Ok(BTreeSet::new()) };
+        if list.has_accounts() {
+            return Err(NO_ACCOUNTS_FOR_TCP.into());
         }
+        Ok(list.colleagues().clone())
     }
 
     /// Returns the first key that is set and that only HTTP requests can be checked against.
