@@ -64,7 +64,7 @@ pub(in crate::node) enum Decision {
     Quota(u64, Result<(), Limit>),
     /// The request with this serial number gets no room in time: the worker is full, or its rate
     /// limits could not be checked.
-    TimedOut(u64),
+    NoRoom(u64),
     /// What this token allows on this port. It applies to all requests that present the token.
     Token((Port, Token), Result<Access, TokenError>),
     /// Whether the password of the request with this serial number is correct.
@@ -82,7 +82,7 @@ impl Decision {
     pub(in crate::node) const fn serial(&self) -> Option<u64> {
         match self {
             Self::Quota(serial, _)
-            | Self::TimedOut(serial)
+            | Self::NoRoom(serial)
             | Self::Password(serial, _)
             | Self::Reply(serial, _)
             | Self::Session(serial, _)

@@ -103,7 +103,7 @@ impl Worker {
             match wait {
                 Wait::Quota(conn) => self.remove_connection(conn),
                 Wait::RateLimit(conn, serial) => {
-                    self.conns.deliver_decision(&self.io, conn, &Decision::TimedOut(serial));
+                    self.conns.deliver_decision(&self.io, conn, &Decision::NoRoom(serial));
                 }
                 Wait::Upstream(call) => _ = self.notify_routed(call, None),
             }
@@ -282,7 +282,7 @@ impl Worker {
         self.report_limit(ResourceLimit::Connections, None);
         let CallId { conn, serial, .. } = pending.call;
         self.request_reconnect(conn);
-        self.conns.deliver_decision(&self.io, conn, &Decision::TimedOut(serial));
+        self.conns.deliver_decision(&self.io, conn, &Decision::NoRoom(serial));
         false
     }
 

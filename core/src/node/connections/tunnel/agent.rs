@@ -564,7 +564,7 @@ impl Connection for AgentConnection {
                 self.handle_verification(now, at, access.clone().map_err(TokenError::reason));
             }
             Decision::Quota(_, result) => self.handle_quota_decision(now, *result),
-            Decision::TimedOut(_) => debug_assert!(false, "an agent has no rate limit"),
+            Decision::NoRoom(_) => debug_assert!(false, "an agent has no rate limit"),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
             Decision::Session(..) | Decision::Login(..) => {
                 debug_assert!(false, "an agent does not log in");

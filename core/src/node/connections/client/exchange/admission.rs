@@ -335,7 +335,7 @@ impl Exchange {
     ) {
         let applies = match decision {
             // The request may have been answered while it waited for a rate limit.
-            Decision::Quota(serial, _) | Decision::TimedOut(serial) => {
+            Decision::Quota(serial, _) | Decision::NoRoom(serial) => {
                 let is_seeking = self.request.call.as_ref().is_some_and(|call| call.is_routing());
                 *serial == self.serial && (is_seeking || self.request.suspended.is_some())
             }
@@ -369,13 +369,10 @@ impl Exchange {
                 self.refuse_registration(client, *agent, Refusal::Quota(*limit));
             }
             (_, Decision::Quota(_, Err(limit))) => self.deny(client, None, Refusal::Quota(*limit)),
-            (
-                Some(SuspendedRequest::Local(LocalRequest::Register(agent))),
-                Decision::TimedOut(_),
-            ) => {
+            (Some(SuspendedRequest::Local(LocalRequest::Register(agent))), Decision::NoRoom(_)) => {
                 self.refuse_registration(client, *agent, Refusal::Registration(Reason::Overloaded));
             }
-            (_, Decision::TimedOut(_)) => self.refuse(client, Reason::Overloaded),
+            (_, Decision::NoRoom(_)) => self.refuse(client, Reason::Overloaded),
             (
                 Some(SuspendedRequest::Call(PendingCheck::Session, call)),
                 Decision::Session(_, expires),
