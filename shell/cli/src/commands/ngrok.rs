@@ -113,8 +113,8 @@ fn public_url_advice(flag: &str) -> String {
     let label = host.split_once('.').map(|(label, _)| label).filter(is_label).unwrap_or("NAME");
     let server = if flag == "--url" { "; to select the server, use --connect.url" } else { "" };
     format!(
-        "use --name {label} for a URL below the server's domain; for your own domain, also run \
-         pico domain add{server}"
+        "use --name {label} for a URL below the server's domain, which can start with your user \
+         name; for an exact host name, also run pico domain add{server}"
     )
 }
 
@@ -151,6 +151,10 @@ const UNSUPPORTED_FLAGS: &[(&[&str], &str)] = &[
         "use --basic-auth USER for HTTP, or --private",
     ),
     (
+        &["api-key*", "apikey", "bearer*"],
+        "use --basic-auth USER; clients can then use USER:PASSWORD as their API key",
+    ),
+    (
         &["insecure*", "no-tls-verify", "no-verify", "skip-verify"],
         "use --service.tls.root-cas for the service's certificate, or --connect.tls.root-cas for \
          the server's; --service.tls.insecure-skip-verify accepts any certificate of the service",
@@ -175,7 +179,11 @@ const UNSUPPORTED_FLAGS: &[(&[&str], &str)] = &[
         "Pico has no traffic policies; use --basic-auth, --allow, --route, --networks or --paths, \
          or set a rule on the server with pico rule set",
     ),
-    (&["pooling-enabled"], "remove the flag: agents with the same name always share the requests"),
+    (
+        &["pooling-enabled"],
+        "remove the flag: agents with the same name always share the requests; for an app with \
+         sessions, add --sticky",
+    ),
     (&["proxy-proto", "upstream-proxy-protocol"], "for TCP, use --service.proxy-protocol v1 or v2"),
     (&["app-protocol", "upstream-protocol"], "for HTTP/2, use --service.protocol h2"),
     (
@@ -212,6 +220,10 @@ const UNSUPPORTED_COMMANDS: &[(&str, &str)] = &[
     ("stop", "press Ctrl-C in the terminal of the agent or server, or run pico service stop"),
     ("start", "run pico agent start --config FILE"),
     ("tls", "run pico tcp; the server can pass TLS connections through to a TCP endpoint"),
+    (
+        "token list",
+        "signed tokens are not stored; run pico tenant list, or pico credential list USER",
+    ),
     ("version", "run pico --version"),
 ];
 

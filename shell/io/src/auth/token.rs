@@ -64,7 +64,7 @@ pub fn expiry_caveat(token: &str) -> &'static str {
 /// token's claims. Returns `None` if they show no problem.
 pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
     let Some(claims) = unverified_claims(token) else {
-        return Some("the token is not a JWT (create one with pico token create)".into());
+        return Some("the token is not a JWT or an invite".into());
     };
     if is_credential(token.as_bytes()) && credential_scope(&claims) == "read" {
         return Some("the credential has the scope read, but agents need the scope connect".into());

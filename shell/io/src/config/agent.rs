@@ -156,7 +156,10 @@ impl Agent {
         let layers = KEYS.load(&mut agent, sources, &mut errors);
         Profiles::hide_from_folders();
         if let (true, None, Some(file)) = (runnable, &layers.listeners_location, &layers.file) {
-            errors.add(format!("{file}: {LISTENERS_KEY}: expected at least one listener"));
+            errors.add(format!(
+                "{file}: {LISTENERS_KEY}: expected at least one listener, as in \
+                 {LISTENERS_KEY}: [{{endpoint: shop, addr: 3000, access: {{private: true}}}}]"
+            ));
         }
         report_ignored_restrictions(&layers, runnable, &mut errors);
         agent.read_token_file(&mut errors);

@@ -71,8 +71,8 @@ pub(in crate::node) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error>
         }
         Some(old) if !assignment.force => {
             return Err(Error::conflict(format!(
-                "port {number} belongs to {}; delete the port first, or give a TCP and a UDP \
-                 listener the same name to let them share it",
+                "port {number} leads to the endpoint {}; delete the port first, or give a TCP and a \
+                 UDP listener the same name to let them share it",
                 old.endpoint
             )));
         }
@@ -288,7 +288,7 @@ fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(
         let own = if own.is_empty() { "no public ports" } else { &own };
         let why = format!(
             "port {number} is not reserved for {name}, who has {own}; only the server's operator \
-             can assign it, with pico port add"
+             can assign it, with pico port add ENDPOINT {number}"
         );
         return Err(Error::from_reason(Reason::Forbidden, why));
     }

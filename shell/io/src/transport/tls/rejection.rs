@@ -304,7 +304,8 @@ const TLS_VERSIONS_HINT: &str = "enable TLS 1.2 or TLS 1.3 on the peer";
 const CIPHERS_HINT: &str = "enable TLS 1.3 on the peer, or TLS 1.2 with ECDHE and AES-GCM or \
     ChaCha20; CBC ciphers, DHE and RSA key exchange are not supported";
 const ALPN_HINT: &str = "configure both sides for the same HTTP version in ALPN (http/1.1 or h2)";
-const TRUST_SERVER_HINT: &str = "add the CA or the self-signed certificate to the trusted CAs, \
-    such as tls.root-cas, and make the peer send its intermediate CAs";
+const TRUST_SERVER_HINT: &str = "add the CA or the self-signed certificate to the trusted CAs \
+    (service.tls.root-cas for a service, connect.tls.root-cas for a server), and make the peer send \
+    its intermediate CAs";
 const TRUST_CLIENT_HINT: &str = "add the CA to tls.client-ca, and make the client send its \
     intermediate CAs";
