@@ -315,7 +315,12 @@ fn missing_duplicate_or_malformed_listeners_are_errors(on: &'static Runtime) {
             "connect.url: a:1\nlisteners:\n",
             ":2:1: listeners: expected at least one listener",
         ),
-        ("lack", "connect.url: a:1\n", ": listeners: expected at least one listener"),
+        (
+            "lack",
+            "connect.url: a:1\n",
+            ": listeners: expected at least one listener, as in \
+             listeners: [{endpoint: shop, addr: 3000, access: {private: true}}]",
+        ),
         (
             "word",
             "listeners: 3\n",
