@@ -48,7 +48,9 @@ impl ControlPlane {
         self.publish_revocations();
         // Held connections start only once the workers have all of the above.
         let is_ready = self.is_ready();
-        self.update_lifecycle(|lifecycle, _| lifecycle.report_readiness(is_ready));
+        let can_serve_alone =
+            !is_ready && !self.snapshot.registry.is_pending && self.membership.has_found_nobody();
+        self.update_lifecycle(|lifecycle, _| lifecycle.report_readiness(is_ready, can_serve_alone));
         // The changes of the routes decide which agents a draining node asks next.
         self.update_lifecycle(Lifecycle::advance_evacuation);
         // Held calls return to their workers after the routes that they have waited for.

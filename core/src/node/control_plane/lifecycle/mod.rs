@@ -119,9 +119,19 @@ impl Lifecycle {
         self.has_joined = true;
     }
 
-    /// Tells the workers of a node that has joined whether it is ready, if that has changed.
-    pub(super) fn report_readiness(&mut self, is_ready: bool) {
-        if self.is_serving() && self.reported_readiness.replace(is_ready) != Some(is_ready) {
+    /// Tells the workers whether the node is ready, if that has changed.
+    ///
+    /// The first report ends their hold of new connections, so a node that is not ready sends it
+    /// only if waiting cannot help: a single server without rules waits for its operator, and a
+    /// member that `can_serve_alone` has no other node to learn routes from. Any other member may
+    /// be about to receive the rules.
+    pub(super) fn report_readiness(&mut self, is_ready: bool, can_serve_alone: bool) {
+        let is_due = if self.is_serving() {
+            is_ready || self.reported_readiness.is_some() || self.config.starts_single()
+        } else {
+            self.is_joining() && can_serve_alone
+        };
+        if is_due && self.reported_readiness.replace(is_ready) != Some(is_ready) {
             self.broadcast(ToWorker::Ready(is_ready));
         }
     }

@@ -58,6 +58,13 @@ impl Membership {
         self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
     }
 
+    /// Returns whether this node has tried all of its seeds, and found no other node.
+    pub(in crate::node::control_plane) fn has_found_nobody(&self) -> bool {
+        self.peers.is_empty()
+            && !self.seeds.is_empty()
+            && self.seeds.have_all_failed(self.gossip.me().addr)
+    }
+
     /// Iterates over the seeds that name anything but this node and its live peers.
     pub(in crate::node::control_plane) fn unanswered_seeds(&self) -> impl Iterator<Item = String> {
         let me = self.gossip.me();

@@ -252,6 +252,17 @@ impl Seeds {
         self.names.iter().any(|name| self.join_error(name, me) != JoinError::Oneself)
     }
 
+    /// Returns whether every seed has been tried without success.
+    pub(super) fn have_all_failed(&self, me: SocketAddr) -> bool {
+        let has_failed = |addr: &SocketAddr| *addr == me || self.failures.contains_key(addr);
+        self.names.iter().all(|name| {
+            if name.addresses.is_empty() {
+                return name.lookup_error.is_some();
+            }
+            name.addresses.iter().all(has_failed)
+        })
+    }
+
     /// Returns one log event per seed that explains why no node was found there.
     pub(super) fn failure_log_events(&self, me: SocketAddr) -> Vec<LogEvent> {
         self.failures(me).map(|(seed, why)| LogEvent::SeedFailed { seed, why }).collect()

@@ -123,14 +123,9 @@ impl Lifecycle {
         }
     }
 
-    /// Records the node's readiness. A member that has joined its cluster may still be about to
-    /// receive the rules, whereas a single server without them waits for its operator.
+    /// Records the node's readiness, which ends the hold of new connections.
     pub(super) fn set_ready(&mut self, is_ready: bool) {
-        if is_ready {
-            self.readiness = Readiness::Ready;
-        } else if !self.holds_connections() || self.config.starts_single() {
-            self.readiness = Readiness::NotReady;
-        }
+        self.readiness = if is_ready { Readiness::Ready } else { Readiness::NotReady };
     }
 
     /// Records that a port delivers no more connections.

@@ -105,7 +105,6 @@ fn member_holds_connections_until_it_is_ready_stops_or_has_waited_too_long() {
     ];
     for end in ends {
         let mut lifecycle = starting_member();
-        lifecycle.set_ready(false);
         tick(&mut lifecycle, at(7));
         assert!(lifecycle.holds_connections());
         assert_eq!(lifecycle.deadline(), Some(at(8)));
