@@ -8,7 +8,7 @@ shape:
   clients: 1
   mixed: true
 load:
-  requests: 300
+  requests: 310
   every: 200ms
   body-bytes: 20000
   kinds: []

@@ -7,7 +7,7 @@ shape:
   endpoints: 2
   clients: 1
 load:
-  requests: 345
+  requests: 355
   every: 200ms
   body-bytes: 20000
   kinds: []
