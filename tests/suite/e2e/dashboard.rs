@@ -153,16 +153,14 @@ fn sign_in(browser: &mut Browser) {
 
 fn diagnose_from_the_overview(browser: &mut Browser) {
     let rows = "[...document.querySelectorAll('.problems li')].map((row) => row.innerText)";
-    for (endpoint, cause) in [
-        ("dead-service", "cannot reach"),
-        ("revoked", "token was revoked"),
-        ("killed", "offline"),
-        ("__proto__", "outdated"),
-    ] {
+    for (endpoint, cause) in
+        [("dead-service", "cannot reach"), ("killed", "offline"), ("__proto__", "outdated")]
+    {
         let test = format!("(row) => row.includes('{endpoint}') && row.includes('{cause}')");
         browser.wait_until(&format!("{rows}.some({test})"));
     }
-    assert!(!browser.text(".problems").contains("shop"));
+    let problems = browser.text(".problems");
+    assert!(!problems.contains("shop") && !problems.contains("revoked"), "{problems}");
     assert!(browser.text(".tiles").contains("3 of 3"));
     assert_eq!(browser.eval("document.querySelectorAll('.chart .line').length"), 5);
     check_view(browser);

@@ -222,7 +222,7 @@ fn tcp_and_forward_commands_use_the_login_profile(on: &'static Runtime) {
     let run = Run::of(&mut forward, "GET / HTTP/1.1\r\nhost: a\r\n\r\n");
     assert!(run.out.contains("over-tcp") && run.err.contains("alice@localhost"), "{run:?}");
     let run = laptop.run("forward box --stdio");
-    assert!(run.err.contains("alice-box"), "{run:?}");
+    assert!(run.err.contains("box: ") && run.err.contains("no_upstream"), "{run:?}");
 }
 
 fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
