@@ -9,7 +9,7 @@ heal: 125s
 faults:
   - { fault: crash, who: node-2, at: 15s, back: 30s }
   - { fault: revoke, who: agent-0, at: 25s }
-  - { fault: power-loss, who: node-0, at: 40s, back: 25s }
-  - { fault: power-loss, who: node-1, at: 40s, back: 50s }
+  - { fault: power-loss, who: node-0, at: 40s, back: 50s }
+  - { fault: power-loss, who: node-1, at: 40s, back: 25s }
   - { fault: crash, who: nodes, at: 110s, back: 2s }
 expect: { failed: 35, median: 30ms, p99: 30s, max: 30s }

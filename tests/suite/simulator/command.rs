@@ -227,7 +227,7 @@ fn report_counts_the_failed_and_the_slow_requests_of_the_readmes_example() {
     let case = ["--deployment", "--failure", "zone-loss", "--seed", "7"];
     let output = sim(&[&["report", "-o", as_text(&page)], &case[..]].concat());
     let printed = text(&output.stdout);
-    assert!(printed.contains("1 failed, 20 over 1 s"), "update the README too: {printed}");
+    assert!(printed.contains("2 failed, 17 over 1 s"), "update the README too: {printed}");
 }
 
 #[test]

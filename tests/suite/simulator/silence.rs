@@ -180,6 +180,8 @@ fn udp_flow_moves_from_a_silent_link_to_another_tunnel_of_its_agent() {
     let mut case = undisturbed_players();
     case.load.requests = 0;
     case.shape.client_only_nodes = 1;
+    // The measurement ends before the operator deletes a player's tenant.
+    case.heal = Span::secs(75);
     for (from, to) in [("node-2", "node-0"), ("node-2", "node-1"), ("agents", "node-0")] {
         let mut fault = cut(from, to, true);
         if let Fault::Cut { at, lasts, .. } = &mut fault {
