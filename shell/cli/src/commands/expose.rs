@@ -117,18 +117,14 @@ fn single_service_command(protocol: &'static str, form: CommandForm) -> Command 
         } else {
             "A port, HOST:PORT, an http(s):// URL, unix:PATH, or a folder such as ./public"
         });
-    let basic_auth = option(
-        BASIC_AUTH_ARG,
-        "USER",
-        "Require a password, also usable as an API key",
-    )
-    .long_help(
-        "Require HTTP Basic authentication, and prompt for the password. The variable and the \
+    let basic_auth = option(BASIC_AUTH_ARG, "USER", "Require a password (also an API key)")
+        .long_help(
+            "Require HTTP Basic authentication, and prompt for the password. The variable and the \
              flag also take USER:PASSWORD",
-    )
-    .action(ArgAction::Append)
-    .env("PICO_BASIC_AUTH")
-    .hide_env_values(true);
+        )
+        .action(ArgAction::Append)
+        .env("PICO_BASIC_AUTH")
+        .hide_env_values(true);
     let route =
         option(ROUTE_ARG, "PATH=SERVICE", "Send a path to another service, as in /api=8000")
             .long_help(ROUTE_HELP)

@@ -39,7 +39,7 @@ const SUMMARIES: &[(&str, &str)] = &[
     ("service.access.deny-networks", "Refuse these client addresses"),
     ("service.access.methods", "Allow only these methods, as in GET,HEAD"),
     ("service.access.paths", "Allow only these paths, as in '/hooks/*'"),
-    ("inspect", "Show and replay requests on a local web page [default: on a terminal]"),
+    ("inspect", "Show and replay requests in a browser [default: on a terminal]"),
     ("connect.url", "URL of the server [default: from pico login]"),
 ];
 
