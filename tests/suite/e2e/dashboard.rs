@@ -88,7 +88,9 @@ fn an_operator_signs_in_and_finds_each_fault(on: &Runtime) {
         let more = ["--connect.token", &token("pico-upstream", endpoint), "--connect.tunnels=1"];
         Agent::with(on, second.upstream, endpoint, target, &more)
     };
-    let _healthy = agent("shop", &service.target());
+    let shop = ["--connect.token", &token("pico-upstream", "shop"), "--connect.tunnels=1"];
+    let roles = [&shop[..], &["--standby", "--sticky"]].concat();
+    let _healthy = Agent::with(on, second.upstream, "shop", &service.target(), &roles);
     let _dead = agent("dead-service", &dead_address().to_string());
     let _revoked = agent("revoked", &service.target());
     let mut killed = agent("killed", &service.target());
@@ -170,6 +172,8 @@ fn diagnose_from_the_overview(browser: &mut Browser) {
     browser.click("#theme");
     assert_ne!(browser.eval(background), before);
 
+    visit(browser, "#/endpoints/shop", "shop");
+    browser.wait_for_text("#view", "1 standby · sticky");
     visit(browser, "#/endpoints/revoked", "revoked");
     assert!(browser.text(".diagnosis").contains("revoked"));
     assert!(browser.text("[aria-label=History]").contains("disconnected"));

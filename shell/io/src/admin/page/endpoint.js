@@ -54,8 +54,9 @@ const without = (columns, label) => columns.filter((column) => column.label !== 
 
 export async function endpointView(loader, { name, query: { protocol, since = 86_400, after } }) {
   const id = encodeURIComponent(name);
-  const [row, history, agents, clients, failures] = await Promise.all([
+  const [row, routes, history, agents, clients, failures] = await Promise.all([
     loader.get(`traffic/endpoints/${id}`, { protocol }, { expected: "not_found" }),
+    loader.get(`endpoints/${id}`, {}, { expected: "not_found" }),
     loader.get(`history/${id}`, { since, after, limit: 25 }),
     loader.get("agents", { endpoint: name, limit: 100 }, SLOW),
     loader.get("clients", { endpoint: name, limit: CLIENT_ROWS }),
@@ -85,7 +86,7 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
       name,
       badge(shownState),
       row && row.protocol !== "http" && badge(row.protocol),
-      outage ? soft("Went offline ", relativeTime(outage.since_ms)) : summary(row),
+      outage ? soft("Went offline ", relativeTime(outage.since_ms)) : summary(row, routes),
     ),
     h(
       "div",
@@ -155,11 +156,21 @@ function clientsCard({ enabled, truncated, clients }) {
   );
 }
 
-const summary = (row) =>
+/** Describes the roles that an endpoint's agents have asked for. */
+function replicaRoles(routes) {
+  const roles = [];
+  const standby = routes?.places.reduce((sum, place) => sum + (place.standby ?? 0), 0);
+  if (standby > 0) roles.push(`${count(standby)} standby`);
+  if (routes?.sticky) roles.push("sticky");
+  return roles;
+}
+
+const summary = (row, routes) =>
   row &&
   soft(
     [
       plural(row.upstreams, "tunnel") + (row.nodes.length > 0 ? ` on ${row.nodes.join(", ")}` : ""),
+      ...replicaRoles(routes),
       `${count(row.traffic.open)} in progress`,
       `${bytes(row.traffic.bytes_in)} in and ${bytes(row.traffic.bytes_out)} out in 5 min`,
     ].join(" · "),

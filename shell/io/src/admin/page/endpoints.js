@@ -84,8 +84,6 @@ const tunnelsCell = (row) => [
   count(row.upstreams),
   row.nodes.length > 0 && soft(" on ", commaList(row.nodes.slice(0, 3), row.nodes_total)),
   detail(row.unavailable > 0 && `${row.unavailable} unavailable`),
-  detail(row.standby > 0 && `${row.standby} standby`),
-  detail(row.sticky && "sticky"),
 ];
 
 // These columns must fit a window of 1,024 px, also in a wide font such as DejaVu Sans.
