@@ -1,6 +1,7 @@
 //! The options of single endpoints, and how nodes list them.
 
 use crate::library::kit::{app, request, run, send, send_on, serve};
+use axum::Router;
 use pico::ErrorKind;
 use pico::testing::Cluster;
 use tokio::net::TcpStream;
@@ -36,6 +37,35 @@ fn endpoint_options_replace_those_of_the_client_for_one_endpoint() {
         assert_eq!(send(cluster.addr(), request("POST", "/", "")).await.0, 405);
         assert_eq!(get(&cluster, ("office", "/"), &[]).await.status(), 403);
         assert_eq!(get(&cluster, ("shop", "/"), &[]).await.status(), 200);
+    });
+}
+
+#[test]
+fn standby_serves_only_after_the_sticky_listeners_have_left() {
+    run(async {
+        let cluster = Cluster::start(1).await.unwrap();
+        let client = cluster.client().build().unwrap();
+        let named = |name: &'static str| Router::new().fallback(async move || name);
+        let served_by = async || send(cluster.addr(), request("GET", "/", "")).await.1;
+        serve(client.endpoint("shop").standby().listen().await.unwrap(), named("standby"));
+        let mut primaries = Vec::new();
+        for name in ["one", "two"] {
+            let listener = client.endpoint("shop").sticky().listen().await.unwrap();
+            primaries.push(serve(listener, named(name)));
+        }
+        // A listener is online slightly before every worker has its route.
+        let mut recent = Vec::new();
+        while recent.len() < 20 {
+            let name = served_by().await;
+            if name == "standby" || recent.last().is_some_and(|last| *last != name) {
+                recent.clear();
+            }
+            recent.push(name);
+        }
+        for primary in primaries {
+            primary.abort();
+        }
+        while served_by().await != "standby" {}
     });
 }
 
