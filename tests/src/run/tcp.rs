@@ -98,7 +98,7 @@ impl Run {
     }
 
     /// Returns the user whose own login a connection to a private endpoint presents, if any. Only
-    /// the private agent lists [`COLLEAGUE`], so that user avoids endpoints with other agents.
+    /// the private agent lists `COLLEAGUE`, so that user avoids endpoints with other agents.
     pub fn tcp_login(&self, id: u64) -> Option<&'static str> {
         let shape = &self.case.shape;
         let index = self.tcp_plans().of(id).endpoint;
