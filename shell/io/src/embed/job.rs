@@ -45,6 +45,8 @@ pub(super) struct Job {
     /// A tunnel's work is consumed by its only attempt, because an agent retries by itself.
     kind: Option<JobKind>,
     running: Option<Running>,
+    /// Distinguishes an in-process listener from the client's others for the same endpoint.
+    replica_number: Option<u64>,
     /// The state of opening, until it has succeeded or failed.
     pub(super) opening: Option<Opening>,
     /// Whether a tunnel has come online or changed its URLs since this was last published.
@@ -82,11 +84,29 @@ impl Job {
             status,
             kind: Some(work),
             running: None,
+            replica_number: None,
             opening: Some(Opening::default()),
             has_pending_event: false,
             draining: false,
             published: false,
         }
+    }
+
+    /// Makes an in-process listener a replica of its own. Such listeners have no address that
+    /// differs, so each takes the lowest free number, which a restarted program assigns again.
+    pub(super) fn number_replica<'a>(&mut self, others: impl Iterator<Item = &'a Self>) {
+        let Some(JobKind::Tunnel(agent)) = &mut self.kind else { return };
+        if agent.options.listeners.iter().all(|listener| listener.in_process.is_none()) {
+            return;
+        }
+        let siblings = others.filter(|other| other.endpoint == self.endpoint);
+        let taken: Vec<u64> = siblings.filter_map(|sibling| sibling.replica_number).collect();
+        let mut number = 0;
+        while taken.contains(&number) {
+            number += 1;
+        }
+        self.replica_number = Some(number);
+        agent.options.host_id = agent.options.host_id.map(|id| id.wrapping_add(number));
     }
 
     pub(super) const fn id(&self) -> u64 {

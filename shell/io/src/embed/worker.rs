@@ -220,6 +220,7 @@ impl<P: Platform> Worker<P> {
         opening.deadline = deadline;
         opening.awaits_token = is_missing;
         opening.token_renewed = is_missing;
+        job.number_replica(self.jobs.values());
         self.jobs.insert(id, job);
         if is_missing { self.tokens.renew_before(now, deadline) } else { self.start_attempt(id) }
     }
