@@ -174,7 +174,8 @@ fn diagnose_from_the_overview(browser: &mut Browser) {
 
     visit(browser, "#/endpoints/shop", "shop");
     browser.wait_for_text("#view", "1 standby · sticky");
-    visit(browser, "#/endpoints/revoked", "revoked");
+    browser.eval("location.hash = '#/endpoints/revoked'");
+    browser.wait_for_text("#view h1", "revoked");
     assert!(browser.text(".diagnosis").contains("revoked"));
     assert!(browser.text("[aria-label=History]").contains("disconnected"));
     browser.wait_until("document.querySelector('.timeline rect.bad')");
