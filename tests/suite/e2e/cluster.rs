@@ -10,9 +10,9 @@ pico_support::on_each_pair!(
     any_node_routes_requests_to_the_node_with_the_agent,
     requests_fail_over_when_a_node_is_killed,
     draining_a_node_loses_no_request,
-    new_node_exits_when_a_running_node_has_its_id,
 );
 pico_support::on_each_runtime!(
+    new_node_exits_when_a_running_node_has_its_id,
     first_request_to_a_joining_node_waits_for_its_routes,
     a_node_that_is_cut_off_fails_only_the_check_that_requires_peers,
 );
@@ -107,17 +107,17 @@ fn draining_a_node_loses_no_request(on: Pair) {
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
 }
 
-fn new_node_exits_when_a_running_node_has_its_id(on: Pair) {
-    let entry = node(on.server, "n1", &[]);
-    let running = node(on.agent, "twin", &[&entry]);
+fn new_node_exits_when_a_running_node_has_its_id(on: &Runtime) {
+    let entry = node(on, "n1", &[]);
+    let running = node(on, "twin", &[&entry]);
     let join = entry.gossip.to_string();
-    let new = Server::start(on.server, &["--cluster.node-id", "twin", "--cluster.join", &join]);
+    let new = Server::start(on, &["--cluster.node-id", "twin", "--cluster.join", &join]);
     let ended = new.process.wait();
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
     let told = ended.stderr.iter().any(|line| line.contains("cluster.node-id"));
     assert!(told, "{ended:?}");
     let service = Service::start("by the running one");
-    let _agent = Agent::start(on.agent, &running, "web", &service.target());
+    let _agent = Agent::start(on, &running, "web", &service.target());
     wait_until_served(entry.proxy, "web");
 }
 
