@@ -1,9 +1,9 @@
 """Starts the processes of a benchmark, and reads their CPU time and memory."""
 import contextlib
 import json
-import os
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterable
 
 Process = subprocess.Popen[str]
@@ -35,13 +35,9 @@ def start_node(stack: contextlib.ExitStack, pico: str, *flags: str) -> tuple[Pro
 
 
 def cpu(pids: Iterable[int]) -> int:
-    """Returns the CPU time used by all threads of the processes, in nanoseconds."""
-    total = 0
-    for pid in pids:
-        for task in os.listdir(f"/proc/{pid}/task"):
-            with open(f"/proc/{pid}/task/{task}/schedstat") as file:
-                total += int(file.read().split()[0])
-    return total
+    """Returns the CPU time of the processes in nanoseconds, including that of threads that have exited."""
+    # Python lacks `clock_getcpuclockid`. This is the clock ID that it returns on Linux.
+    return sum(time.clock_gettime_ns((~pid << 3) | 2) for pid in pids)
 
 
 def memory(pid: int) -> int:
