@@ -27,9 +27,7 @@ in every round, and subtracted from the cost of a request.
 Other modes:
 
   --tls      The cost of TLS for a node and its agent, compared with an nginx proxy. It measures small
-             requests on C keep-alive connections, 1 MiB responses on 8 connections, and one request
-             per connection. nginx uses buffers as large as a TLS record. With its usual buffers of
-             half that size it writes twice as often without TLS, which understates the cost of TLS.
+             requests on C keep-alive connections, and one request per connection.
   --nginx    The cost of several kinds of requests, compared with a chain of two nginx proxies.
   --tcp      The cost of the same requests as raw bytes through a fixed port, compared with a chain of
              two HAProxy processes in TCP mode.
@@ -306,7 +304,7 @@ def compare_tls():
         "pico": ([node.pid, agent], {"plain": node.proxy, "tls": node.proxy}),
         "nginx": ([passing], ports),
     }
-    kinds = {"request": ("/", ARGS.connections, ()), "mebibyte": ("/large", 8, ()),
+    kinds = {"request": ("/", ARGS.connections, ()),
              "connection": ("/", 32, ("Connection: close",))}
     for kind, (path, connections, fields) in kinds.items():
         costs = {}

@@ -1,93 +1,51 @@
 #!/usr/bin/env python3
-"""Measures the CPU time per datagram and the added latency of a UDP endpoint.
+"""Measures the memory of idle UDP flows, and whether sessions survive many short visits.
 
 Run it manually on Linux:
 
-    tests/measure/udp.py PICO [--seconds S] [--rounds R] [--size BYTES]
-                              [--nginx PROGRAM] [--rathole PROGRAM] [--idle N]
+    tests/measure/udp.py PICO --idle N [--size BYTES]
     tests/measure/udp.py PICO --visits N [--descriptors N] [--node-flag FLAG]...
 
-Each system is two processes on loopback, with one worker each and without encryption: a node and its
-agent, two chained nginx `stream` proxies, and a rathole server and its client. nginx and rathole run
-only if they are in PATH or given by a flag. On Debian, nginx needs `libnginx-mod-stream`.
+The node has one worker, and the tunnel is unencrypted. `defaults.py` measures the CPU time per datagram.
 
-Each flow sends its next datagram when the previous one has returned from an echo service, so a round
-trip counts as two datagrams. The systems alternate in slices of 50 ms, so that background load affects
-them equally. Figures and ratios are medians over the rounds. Losses are totals.
-
-With --idle N, the script instead compares the memory of N idle flows with that of N idle TCP
+With --idle N, the script compares the memory of N idle flows with that of N idle TCP
 connections through a fixed port. The kernel's socket memory is not included.
 
-With --visits N, the script instead makes N short visits of one or two round trips, each from an
+With --visits N, the script makes N short visits of one or two round trips, each from an
 address of its own. Meanwhile a player sends ten datagrams per second, and a peer sends a keep-alive
 every 25 s. The script fails if a visit gets no reply, or if either session changes its source port.
 --descriptors limits the agent's file descriptors.
 """
 import argparse
 import contextlib
-import dataclasses
-import functools
 import http.client
 import multiprocessing
-import operator
 import os
 import resource
 import select
-import shutil
 import socket
-import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Sequence
-from pathlib import Path
 
-from processes import cpu, memory, start, start_node
+from processes import memory, start, start_node
 from sessions import HOST, until
 
 ARGS = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
 ARGS.add_argument("pico")
-ARGS.add_argument("--seconds", type=int, default=1)
-ARGS.add_argument("--rounds", type=int, default=5)
+MODE = ARGS.add_mutually_exclusive_group(required=True)
+MODE.add_argument("--idle", type=int)
+MODE.add_argument("--visits", type=int)
 ARGS.add_argument("--size", type=int, default=1200)
-ARGS.add_argument("--nginx", default=shutil.which("nginx"))
-ARGS.add_argument("--rathole", default=shutil.which("rathole"))
-ARGS.add_argument("--idle", type=int)
-ARGS.add_argument("--visits", type=int)
 ARGS.add_argument("--descriptors", type=int)
 ARGS.add_argument("--node-flag", action="append", default=[])
 
 UDP, TCP = socket.SOCK_DGRAM, socket.SOCK_STREAM
-# The length of one time slice, and the time after which a datagram counts as lost, in seconds.
-SLICE, TIMEOUT = 0.05, 1
-# Without a master process, nginx is its own worker.
-NGINX = """{load} daemon off; master_process off; pid {config}.pid; events {{ multi_accept on; }}
-stream {{ server {{ listen {host}:{port} udp; proxy_pass {host}:{target}; }} }}
-"""
-RATHOLE = """[server]
-bind_addr = "{host}:{control}"
-services.echo = {{ type = "udp", token = "-", nodelay = true, bind_addr = "{host}:{port}" }}
-[client]
-remote_addr = "{host}:{control}"
-services.echo = {{ type = "udp", token = "-", nodelay = true, local_addr = "{host}:{target}" }}
-"""
+# The time after which a datagram counts as lost, in seconds.
+TIMEOUT = 1
 
 # The port that clients call, and the PIDs of the processes behind it.
 System = tuple[int, list[int]]
-
-
-@dataclasses.dataclass
-class Round:
-    """One system's results in one round. Times are in microseconds."""
-    spent: float = 0
-    lost: int = 0
-    latencies: list[float] = dataclasses.field(default_factory=list)
-
-    def cost(self) -> float:
-        return self.spent / (2 * len(self.latencies))
-
-    def percentile(self, percent: int) -> float:
-        return sorted(self.latencies)[len(self.latencies) * percent // 100]
 
 
 def free_port(kind: int) -> int:
@@ -144,79 +102,6 @@ def pico(stack: contextlib.ExitStack, program: str, kind: int, target: int,
 
     until("the agent", is_online)
     return port, [node.pid, agent.pid]
-
-
-def nginx(stack: contextlib.ExitStack, program: str, folder: Path, target: int) -> System:
-    # Debian's build loads the module dynamically. Other builds include it.
-    module = Path(program).resolve().parent.parent / "lib/nginx/modules/ngx_stream_module.so"
-    load, pids = f"load_module {module};" if module.exists() else "", []
-    for config in (folder / "second.conf", folder / "first.conf"):
-        port = free_port(UDP)
-        config.write_text(NGINX.format(load=load, config=config, host=HOST, port=port, target=target))
-        pids.append(start(stack, program, "-e", "stderr", "-c", str(config)).pid)
-        target = port
-    return port, pids
-
-
-def rathole(stack: contextlib.ExitStack, program: str, folder: Path, target: int) -> System:
-    config, port = folder / "rathole.toml", free_port(UDP)
-    config.write_text(RATHOLE.format(host=HOST, control=free_port(TCP), port=port, target=target))
-    command = ["env", "TOKIO_WORKER_THREADS=1", "RUST_LOG=off", program, str(config)]
-    return port, [start(stack, *command, role).pid for role in ("--server", "--client")]
-
-
-def run_slice(clients: list[socket.socket], pids: list[int], size: int, result: Round) -> None:
-    """Keeps one datagram in flight on each flow for one time slice, and waits for the last replies."""
-    by_fd = {client.fileno(): client for client in clients}
-    pending: dict[int, tuple[int, bytes]] = {}
-
-    def send(fd: int) -> None:
-        now = time.monotonic_ns()
-        pending[fd] = now, now.to_bytes(8, "big").ljust(size)
-        by_fd[fd].send(pending[fd][1])
-
-    with select.epoll() as poll:
-        before, end = cpu(pids), time.monotonic() + SLICE
-        for fd in by_fd:
-            poll.register(fd, select.EPOLLIN)
-            send(fd)
-        while pending and (events := poll.poll(TIMEOUT)):
-            for fd, _ in events:
-                # A truncated reply, or a late one from an earlier slice, does not count.
-                reply = by_fd[fd].recv(1 << 16)
-                if fd in pending and reply == pending[fd][1]:
-                    result.latencies.append((time.monotonic_ns() - pending.pop(fd)[0]) / 1000)
-                    if time.monotonic() < end:
-                        send(fd)
-    result.spent += (cpu(pids) - before) / 1000
-    result.lost += len(pending)
-
-
-def compare(stack: contextlib.ExitStack, args: argparse.Namespace, systems: dict[str, System],
-            flows: int) -> None:
-    clients = {name: [connect(stack, UDP, port) for _ in range(flows)] for name, (port, _) in systems.items()}
-    for name, own in clients.items():
-        for client in own:
-            until(f"an echo through {name}", functools.partial(answers, client, args.size))
-    results = {name: [Round() for _ in range(args.rounds)] for name in systems}
-    for at in range(args.rounds):
-        for _ in range(round(args.seconds / SLICE)):
-            # Reverse the order in every other round, so that no system always follows the same one.
-            for name in list(systems)[:: -1 if at % 2 else 1]:
-                run_slice(clients[name], systems[name][1], args.size, results[name][at])
-    for name, rounds in results.items():
-        line = f"flows {flows:2}  {name:9}"
-        if name != "direct":
-            costs = [one.cost() for one in rounds]
-            ratio = statistics.median(map(operator.truediv, map(Round.cost, results["pico"]), costs))
-            line += f"  CPU {statistics.median(costs):5.1f} us per datagram, pico/this {ratio:.2f};"
-        # With more flows, the latency is mostly the time in the queues of the client and the service.
-        for percent in (50, 99) if flows == 1 else ():
-            added = statistics.median(one.percentile(percent) - (name != "direct") * direct.percentile(percent)
-                                      for one, direct in zip(rounds, results["direct"], strict=True))
-            line += f"  p{percent} {added:{'' if name == 'direct' else '+'}5.0f} us;"
-        lost, returned = sum(one.lost for one in rounds), sum(len(one.latencies) for one in rounds)
-        print(f"{line}  lost {lost} of {lost + returned} round trips", flush=True)
 
 
 def idle_memory(args: argparse.Namespace, kind: int, echo_port: int) -> list[float]:
@@ -312,22 +197,11 @@ def main(args: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     if args.visits:
         visit_beside_sessions(stack, args, target)
         return
-    if args.idle:
-        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
-        usage = [idle_memory(args, kind, target) for kind in (UDP, TCP)]
-        for name, udp, tcp in zip(("node", "agent"), *usage, strict=True):
-            print(f"{name:5} {udp:.2f} KiB per flow, {tcp:.2f} KiB per TCP connection, {udp - tcp:+.2f} KiB")
-        return
-    folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-    systems: dict[str, System] = {"direct": (target, []), "pico": pico(stack, args.pico, UDP, target)}
-    for name, peer, program in (("two nginx", nginx, args.nginx), ("rathole", rathole, args.rathole)):
-        if program:
-            systems[name] = peer(stack, program, folder, target)
-        else:
-            print(f"skipping {name}: the program is not in PATH")
-    for flows in (1, 64):
-        compare(stack, args, systems, flows)
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    usage = [idle_memory(args, kind, target) for kind in (UDP, TCP)]
+    for name, udp, tcp in zip(("node", "agent"), *usage, strict=True):
+        print(f"{name:5} {udp:.2f} KiB per flow, {tcp:.2f} KiB per TCP connection, {udp - tcp:+.2f} KiB")
 
 
 with contextlib.ExitStack() as all_processes:
