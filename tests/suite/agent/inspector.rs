@@ -277,6 +277,28 @@ fn bodies_are_decompressed_up_to_a_size_limit() {
 }
 
 #[test]
+fn outer_encoding_cannot_multiply_the_work_of_an_inner_one() {
+    // Each zstd block repeats a zero byte 128 Ki times.
+    let zeros = [b"\x28\xb5\x2f\xfd\0\x38", &b"\x02\0\x10\0".repeat(2)[..], b"\x03\0\x10\0"];
+    for inner in ["gzip", "deflate", "br", "zstd"] {
+        let body = body(("Content-Encoding", &format!("{inner}, zstd")), &zeros.concat());
+        assert!(body["warning"].as_str().unwrap().contains("compressed again"), "{inner}");
+    }
+}
+
+#[test]
+fn grpc_messages_are_decompressed_until_one_fails() {
+    let valid = b"\x01\0\0\0\x0a\x28\xb5\x2f\xfd\0\0\x09\0\0a";
+    let bytes = [&valid[..], b"\x01\0\0\0\x01x", valid].concat();
+    let headers = [("Content-Type", "application/grpc"), ("grpc-encoding", "zstd")];
+    let parts = with_request("/", &headers, &bytes).get("/1")["request"]["body"]["parts"].take();
+    assert_eq!(
+        json!([parts[0]["text"], parts[1]["name"], parts[2]["name"]]),
+        json!(["a", "compressed", "compressed"])
+    );
+}
+
+#[test]
 fn credentials_beyond_the_limit_share_one_placeholder_that_a_replay_restores() {
     for (kind, start, item, end) in [
         ("application/json", r#"{"password":["#, "1,", r#""S3CR3T"]}"#),

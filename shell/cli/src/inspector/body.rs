@@ -1,6 +1,6 @@
 //! Interprets a captured body: decompresses it, detects its format and masks its credentials.
 
-use super::decompress::{self, DECOMPRESSED_MAX, decompress};
+use super::decompress::{self, DECOMPRESSED_MAX, decompress, may_decompress};
 use super::json::to_string_lossy;
 use super::mask::{Mask, PLACEHOLDERS_MAX, form_pairs};
 use super::parts::{self, Message, MultipartSection};
@@ -49,12 +49,14 @@ impl<'a> DecodedBody<'a> {
     }
 
     fn new(entry: &Entry, body: &'a Body, fields: &'a Fields, is_complete: bool) -> Self {
+        // The frames after an upgrade have no content encoding.
+        if entry.is_upgraded() && fields.has_token("upgrade", "websocket") {
+            let bytes = Cow::Borrowed(&body.bytes[..]);
+            let format = Format::WebSocket;
+            return Self { body, is_complete, bytes, decompress_error: None, format };
+        }
         let (bytes, error) = decode(&body.bytes, fields);
-        let format = if entry.is_upgraded() && fields.has_token("upgrade", "websocket") {
-            Format::WebSocket
-        } else {
-            Format::detect(&bytes, fields)
-        };
+        let format = Format::detect(&bytes, fields);
         Self { body, is_complete, bytes, decompress_error: error, format }
     }
 
@@ -165,9 +167,13 @@ impl<'a> DecodedBody<'a> {
                     value
                 }))
             }
-            Format::Grpc { encoding } => Box::new(
-                parts::grpc_messages(bytes, encoding).map(|message| message_json(&message, mask)),
-            ),
+            Format::Grpc { encoding } => {
+                let encoding = may_decompress(bytes, self.body.bytes.len()).then_some(encoding);
+                Box::new(
+                    parts::grpc_messages(bytes, encoding)
+                        .map(|message| message_json(&message, mask)),
+                )
+            }
             Format::WebSocket => Box::new(
                 parts::websocket_messages(bytes).map(|message| message_json(&message, mask)),
             ),
@@ -220,6 +226,7 @@ fn decode<'a>(bytes: &'a [u8], fields: &Fields) -> (Cow<'a, [u8]>, Option<decomp
     let encodings = fields.all("content-encoding").flat_map(elements);
     let encodings: Vec<_> =
         encodings.filter(|encoding| !encoding.eq_ignore_ascii_case(b"identity")).collect();
+    let captured = bytes.len();
     let mut bytes = Cow::Borrowed(bytes);
     let mut first_error = None;
     if encodings.len() > ENCODINGS_MAX {
@@ -228,6 +235,9 @@ fn decode<'a>(bytes: &'a [u8], fields: &Fields) -> (Cow<'a, [u8]>, Option<decomp
     for encoding in encodings.into_iter().rev() {
         if bytes.is_empty() {
             break;
+        }
+        if !may_decompress(&bytes, captured) {
+            return (bytes, Some(decompress::Error::Nested));
         }
         let mut output = Vec::new();
         let error = decompress(encoding, &bytes, &mut output, DECOMPRESSED_MAX).err();

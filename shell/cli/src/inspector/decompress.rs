@@ -1,4 +1,4 @@
-//! Decompresses captured bodies, with bounds on the output and on the decoder's memory.
+//! Decompresses captured bodies, with bounds on the input, the output and the decoder's memory.
 
 use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use ruzstd::decoding::StreamingDecoder;
@@ -13,6 +13,17 @@ pub(super) enum Error {
     Invalid,
     #[error("only the first 4 MiB of decompressed data are shown")]
     TooLarge,
+    #[error("the decompressed data is compressed again, and is too large to decompress")]
+    Nested,
+}
+
+/// Returns whether `data`, which came from a body of `captured` bytes, may be decompressed.
+///
+/// Empty members, frames and blocks take time but produce no output, and an outer encoding can
+/// multiply them. Real compressed data hardly shrinks again, so this limit keeps the time
+/// proportional to the captured bytes.
+pub(super) const fn may_decompress(data: &[u8], captured: usize) -> bool {
+    data.len() <= captured + NESTED_GROWTH_MAX
 }
 
 /// Appends at most `limit` decompressed bytes to the empty vector `output`. After an error,
@@ -71,6 +82,8 @@ fn has_zlib_header(input: &[u8]) -> bool {
 
 /// The maximum size of the decompressed content of one body.
 pub(super) const DECOMPRESSED_MAX: usize = 4 * 1024 * 1024;
+/// How many bytes an outer encoding can add to the compressed data inside it.
+const NESTED_GROWTH_MAX: usize = 256 * 1024;
 /// The largest window that HTTP allows for zstd (RFC 9659).
 const ZSTD_WINDOW_MAX: u64 = 8 * 1024 * 1024;
 /// The first seven bits of a Brotli stream with a window above 16 MiB (RFC 9841).

@@ -64,8 +64,12 @@ pub(super) fn header_parameter<'a>(header: &'a [u8], wanted: &str) -> Option<&'a
     })
 }
 
-/// Iterates over length-prefixed gRPC messages. `encoding` is the value of `grpc-encoding`.
-pub(super) fn grpc_messages(mut body: &[u8], encoding: &[u8]) -> impl Iterator<Item = Message> {
+/// Iterates over length-prefixed gRPC messages. `encoding` is the value of `grpc-encoding`, or
+/// `None` to leave the messages compressed.
+pub(super) fn grpc_messages(
+    mut body: &[u8],
+    mut encoding: Option<&[u8]>,
+) -> impl Iterator<Item = Message> {
     let mut budget = DECOMPRESSED_MAX;
     std::iter::from_fn(move || {
         let ([flags, len @ ..], rest) = body.split_first_chunk::<5>()?;
@@ -77,12 +81,13 @@ pub(super) fn grpc_messages(mut body: &[u8], encoding: &[u8]) -> impl Iterator<I
             return Some(Message { kind, bytes: bytes.to_vec() });
         }
         let mut plain = Vec::new();
-        let result = decompress(encoding, bytes, &mut plain, budget);
-        budget -= plain.len();
-        Some(match result {
-            Ok(()) => Message { kind, bytes: plain },
-            Err(_) => Message { kind: "compressed", bytes: bytes.to_vec() },
-        })
+        if encoding.is_some_and(|name| decompress(name, bytes, &mut plain, budget).is_ok()) {
+            budget -= plain.len();
+            return Some(Message { kind, bytes: plain });
+        }
+        // A decoder can fill a window of several MiB before it fails, so only one may fail.
+        encoding = None;
+        Some(Message { kind: "compressed", bytes: bytes.to_vec() })
     })
 }
 
