@@ -3,6 +3,7 @@
 use super::merge::{difference, merge};
 use super::{Case, Config, Fault, Span};
 use crate::explain::describe;
+use pico_io::parse::text;
 use pico_io::sys::overwrite;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ impl Case {
 
     /// Like [`load`](Self::load), but treats any case as a deployment if `is_deployment` is set.
     pub(crate) fn load_as(path: &Path, is_deployment: bool) -> Result<Self, CaseError> {
-        let text = fs::read_to_string(path).map_err(|error| file(path, error))?;
+        let text = read(path)?;
         Self::parse_as(&text, is_deployment).map_err(|error| match error {
             CaseError::Text(why) | CaseError::Sense(why) => {
                 let why = Self::option_for_config(path).map_or(why, |option| {
@@ -53,14 +54,14 @@ impl Case {
 
     /// Loads only the faults of a case file. They can name the zones of another case.
     pub(crate) fn load_faults(path: &Path) -> Result<Vec<Fault>, CaseError> {
-        let text = fs::read_to_string(path).map_err(|error| file(path, error))?;
+        let text = read(path)?;
         let case = Self::deserialize_text(&text);
         Ok(case.map_err(|why| CaseError::Text(format!("{}: {why}", path.display())))?.faults)
     }
 
     /// Returns `false` for a case file that leaves the number of nodes to its default.
     pub(crate) fn sets_node_count(path: &Path) -> bool {
-        let text = fs::read_to_string(path).ok();
+        let text = read(path).ok();
         let given = text.and_then(|text| serde_saphyr::from_str::<Value>(&text).ok());
         given.is_none_or(|given| {
             ["nodes", "layout"].iter().any(|key| !given["shape"][key].is_null())
@@ -348,6 +349,13 @@ fn plain(why: &str) -> String {
         .replace("expected mapping start", "expected a mapping of keys to values")
         .replace(", set DuplicateKeyPolicy in Options if acceptable", "")
 }
+
+fn read(path: &Path) -> Result<String, CaseError> {
+    text::read(path, FILE_BYTES_MAX).map_err(|why| file(path, io::Error::other(why)))
+}
+
+/// Maximum size of a case file, which is enough for about 10,000 faults.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Returns the key of the first value in `text` that fails to deserialize.
 fn first_invalid_key(text: &str) -> Option<String> {

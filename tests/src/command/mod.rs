@@ -130,7 +130,12 @@ pub fn main(revision: &'static str) -> ExitCode {
 
 /// Prints an error message as one line on stderr and returns exit code 2.
 fn print_error(why: &str) -> ExitCode {
-    let line: Vec<&str> = why.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let line: Vec<_> = why
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .map(pico_io::parse::summary::shorten)
+        .collect();
     let _ = writeln!(io::stderr(), "pico-sim: {}", line.join("; "));
     ExitCode::from(EXIT_ERROR)
 }

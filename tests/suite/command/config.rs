@@ -406,15 +406,15 @@ fn invalid_yaml_is_reported_in_one_line_with_its_location(on: &'static Runtime) 
         assert_eq!(output.status.code(), Some(2));
     }
     // An unoptimized parser takes long to reach the limit on the number of values.
-    let items = if pico_support::effort::is_full() {
-        "1, ".repeat(1_100_000)
+    let (items, limit) = if pico_support::effort::is_full() {
+        ("1, ".repeat(1_100_000), "more than 1000000 keys and values")
     } else {
-        "[".repeat(100) + &"]".repeat(100)
+        ("[".repeat(100) + &"]".repeat(100), "more than 64 levels")
     };
     let long = file(on, "long.yaml", &format!("workers: [{items}]\n"));
     let output = pico(on, &["config", "check", &long]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.ends_with(": the file is too large or too deeply nested\n"), "{told}");
+    assert!(told.contains(limit), "{told}");
     assert_eq!((told.lines().count(), output.status.code()), (1, Some(2)));
     let file = file(on, "latin.yaml", "");
     std::fs::write(&file, b"workers: \xff\n").unwrap();

@@ -31,6 +31,8 @@ pico_support::once!(
     secret_does_not_become_a_file_name,
     ordinary_path_is_not_refused_as_a_secret,
     aliases_cannot_expand_a_small_file_but_can_share_a_list,
+    file_that_is_too_large_is_refused_with_its_limit,
+    errors_in_a_large_file_are_short,
 );
 
 const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
@@ -482,4 +484,44 @@ fn aliases_cannot_expand_a_small_file_but_can_share_a_list(on: &'static Runtime)
     rules.extend((0..210).map(|n| format!("- {{endpoint: a{n}, networks: *n}}")));
     let (code, errors) = folder.check("proxy.endpoints-file: rules", &rules.join("\n"));
     assert_eq!(code, 0, "{errors}");
+}
+
+fn file_that_is_too_large_is_refused_with_its_limit(on: &'static Runtime) {
+    let folder = Folder::new(on, "sizes");
+    fs::File::create(folder.1.join("huge")).unwrap().set_len(1 << 30).unwrap();
+    for (arguments, limit) in [
+        ("server --config", "32 MiB"),
+        ("server --proxy.endpoints-file", "32 MiB"),
+        ("server --admin.auth.rules-file", "32 MiB"),
+        ("server --admin.auth.keys-file", "8 MiB"),
+        ("server --proxy.tls.key keys --proxy.tls.cert", "8 MiB"),
+        ("server --cluster.revocations-file", "64 MiB"),
+        ("server --cluster.keys-file", "64 KiB"),
+    ] {
+        let command = format!("config show {arguments} huge");
+        let (code, errors) = folder.run(&command.split(' ').collect::<Vec<_>>(), &[]);
+        assert!(code == 2 && errors.contains(&format!("limit is {limit}")), "{command}: {errors}");
+    }
+}
+
+fn errors_in_a_large_file_are_short(on: &'static Runtime) {
+    let folder = Folder::new(on, "short-errors");
+    let long = "x".repeat(100_000);
+    let listener = |key: &str, item: fn(u32) -> String| {
+        let items: Vec<_> = (0..500).map(item).collect();
+        format!("listeners: [{{endpoint: a, addr: 1, {key}: [{}]}}]", items.join(", "))
+    };
+    for (config, rules, cause) in [
+        (format!("cluster.name: {long}"), String::new(), "cluster.name: expected"),
+        (
+            "proxy.endpoints-file: rules".into(),
+            format!("- {{endpoint: a, access: {long}}}"),
+            "access: expected",
+        ),
+        (listener("routes", |n| format!("/{n}=1")), String::new(), "at most 256 routes"),
+        (listener("request-headers", |n| format!("'x-{n}: a'")), String::new(), "at most 64"),
+    ] {
+        let (code, errors) = folder.check(&config, &rules);
+        assert!(code == 2 && errors.contains(cause) && errors.len() < 1000, "{errors}");
+    }
 }

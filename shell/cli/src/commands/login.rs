@@ -230,7 +230,7 @@ fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
         None if io::stdin().is_terminal() => read_pasted_invite()?,
         None => {
             let bytes = read_all(io::stdin(), INPUT_MAX);
-            Invite::decode(&text::decode(&bytes.map_err(|why| format!("standard input: {why}"))?)?)?
+            Invite::decode(&text::decode(bytes.map_err(|why| format!("standard input: {why}"))?)?)?
         }
     };
     if let Some(file) = matches.get_one::<PathBuf>(ROOT_CAS_ARG) {

@@ -1,7 +1,8 @@
 //! Prompts for a user's password, which keeps it out of the process list and the shell history.
 
 use console::Term;
-use std::io::{self, IsTerminal as _};
+use pico_io::sys::reload::SECRET_FILE_MAX;
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 /// Completes `USER` to `USER:PASSWORD`. The password comes from the terminal without echo, or is
 /// one line of standard input. A text that already has a password is returned unchanged.
@@ -15,7 +16,8 @@ pub(super) fn complete(user: &str) -> io::Result<String> {
         terminal.write_str(&format!("Password for {}: ", pico_io::log::escape(user)))?;
         terminal.read_secure_line()?
     } else {
-        io::stdin().lines().next().transpose()?.unwrap_or_default()
+        // The caller refuses a password that is cut here, because it is far too long.
+        io::stdin().lock().take(SECRET_FILE_MAX).lines().next().transpose()?.unwrap_or_default()
     };
     Ok(format!("{user}:{password}"))
 }

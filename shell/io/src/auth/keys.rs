@@ -55,7 +55,7 @@ impl KeySet {
     /// ignored, because anyone can read them.
     pub(crate) fn parse(text: &[u8], public: bool) -> Result<Self, KeySetError> {
         // The text around a PEM block can have any encoding.
-        let (text, _) = decode_lossy(text);
+        let (text, _) = decode_lossy(text.to_vec());
         let text = text.as_bytes().trim_ascii_start();
         if matches!(text.first(), Some(b'{' | b'[')) {
             Self::from_jwks(text, public)

@@ -31,7 +31,7 @@ use crate::parse::cluster_keys::parse_key_file;
 use crate::parse::config_error::ConfigError;
 use crate::parse::text::{decode, read_rules};
 use crate::sys::platform::Platform;
-use crate::sys::reload::{Change, Reloadable, read};
+use crate::sys::reload::{Change, KEY_FILE_MAX, Reloadable, YAML_FILE_MAX, read_at_most};
 use crate::sys::thread::lock;
 use pico_core::gossip::Keyring;
 use pico_core::host::Port;
@@ -205,7 +205,7 @@ fn is_blank(text: &[u8]) -> bool {
 }
 
 fn is_blank_file(file: &Path) -> bool {
-    read(file).is_ok_and(|text| is_blank(&text))
+    read_at_most(file, YAML_FILE_MAX).is_ok_and(|text| is_blank(&text))
 }
 
 impl Files {
@@ -223,7 +223,7 @@ impl Files {
         // An emptied file withdraws all its keys or rules. At startup, an empty file is an error.
         let is_used = |file: &&PathBuf| !(is_reload && is_blank_file(file));
         if let Some(file) = self.keys.as_ref().filter(is_used) {
-            let text = read(file).and_then(|bytes| decode(&bytes));
+            let text = read_at_most(file, KEY_FILE_MAX).and_then(decode);
             let text = text.map_err(|why| format!("{}: {why}", file.display()));
             match text.and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {

@@ -3,7 +3,7 @@
 use super::keys::KeySet;
 use super::source::{KeySource, Keys, Location};
 use crate::parse::config_error::ConfigError;
-use crate::sys::reload::read;
+use crate::sys::reload::{KEY_FILE_MAX, read_at_most};
 use crate::transport::tls::ClientTls;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -50,7 +50,9 @@ impl RuleKeys {
             }
             let source = Arc::new(KeySource::new(at.clone()));
             match at {
-                Location::File(file) => match read(file).and_then(|text| source.store_keys(text)) {
+                Location::File(file) => match read_at_most(file, KEY_FILE_MAX)
+                    .and_then(|text| source.store_keys(text))
+                {
                     Err(why) if !self.is_reload => Err(format!("{}: {why}", file.display()))?,
                     Ok(()) | Err(_) => {}
                 },

@@ -4,7 +4,7 @@ use super::is_blank;
 use super::keys::{KeySet, KeySetError};
 use crate::log;
 use crate::sys::file_watch::FileWatch;
-use crate::sys::reload::read;
+use crate::sys::reload::{KEY_FILE_MAX, read_at_most};
 use crate::sys::thread::lock;
 use crate::transport::tls::ClientTls;
 use pico_core::Instant;
@@ -157,7 +157,7 @@ impl KeySource {
     pub(super) fn reload(&self) -> Result<bool, String> {
         let Location::File(file) = &self.location else { return Ok(false) };
         let mut watch = lock(&self.watch);
-        let Some(text) = watch.poll(|| read(file)) else { return Ok(false) };
+        let Some(text) = watch.poll(|| read_at_most(file, KEY_FILE_MAX)) else { return Ok(false) };
         let error = text.and_then(|text| self.store_keys(text)).err();
         let is_new = watch.record(error.as_deref());
         match error {

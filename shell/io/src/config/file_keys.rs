@@ -3,6 +3,7 @@
 use super::document::{Entry, LISTENERS_KEY, Problem, ROUTES_KEY};
 use super::key::Keys;
 use super::{ConfigErrors, Refusal};
+use crate::parse::yaml::ERRORS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -20,7 +21,8 @@ impl<S: Default> Keys<S> {
     /// Reads a file, and validates the values of the keys that are wanted. The other values are not
     /// parsed, so no address is resolved, no file is opened, and their variables can be unset.
     pub fn read_file(&self, path: &Path, is_wanted: fn(&str) -> bool) -> Result<FileKeys, Refusal> {
-        let document = self.read_document(path).map_err(Refusal)?;
+        let document =
+            self.read_document(path).map_err(|why| Refusal::from_errors(&[why.into()]))?;
         let mut file = FileKeys::default();
         let mut errors = Vec::new();
         for problem in document.errors {
@@ -35,6 +37,9 @@ impl<S: Default> Keys<S> {
             }
         }
         for entry in &document.entries {
+            if errors.len() >= ERRORS_MAX {
+                break;
+            }
             if self.find(&entry.name).is_none() {
                 errors.push(Problem::new(
                     entry.key_position,

@@ -77,7 +77,7 @@ pub use tls::CLIENT_TLS_KEYS;
 pub use users::parse_user_line;
 
 use crate::parse::config_error::ConfigError;
-use crate::parse::{invite, yaml};
+use crate::parse::{invite, summary, yaml};
 use std::collections::BTreeSet;
 
 /// A usage or configuration error. The message has one line per problem.
@@ -133,15 +133,25 @@ impl ConfigErrors {
 }
 
 impl Refusal {
-    /// Formats errors, without repetitions and without the invites that they quote.
+    /// Formats the first errors, without repetitions and without the invites that they quote.
     #[doc(hidden)]
     pub fn from_errors(errors: &[ConfigError]) -> Self {
         let mut lines: Vec<_> = errors.iter().map(ConfigError::to_string).collect();
         let mut seen = BTreeSet::new();
         lines.retain(|line| seen.insert(line.clone()));
-        Self(invite::redact(&lines.join("\n")).into())
+        let text = lines.join("\n");
+        let text = invite::redact(&text);
+        let (mut shown, more) =
+            summary::select(text.split('\n').map(String::from), SHOWN_ERRORS_MAX);
+        if more > 0 {
+            shown.push(format!("and {more} more"));
+        }
+        Self(shown.join("\n"))
     }
 }
+
+/// The number of errors that are displayed, which includes those in the files of rules.
+const SHOWN_ERRORS_MAX: usize = 50;
 
 /// The end of the error message for a key that this version recognizes but does not support.
 pub const UNAVAILABLE_MESSAGE: &str = "is not supported in this version; remove it";

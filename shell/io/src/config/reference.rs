@@ -233,14 +233,19 @@ the directory of the configuration file |
 
 ## Files
 
-A file or pipe is read whole. It is invalid if it exceeds 64 MiB, or 64 KiB for a token file and \
-`cluster.keys-file`.
+A file or pipe is invalid if it exceeds its limit:
 
-YAML files can use any number of anchors and aliases. After their expansion, a configuration file \
-can have 1,000,000 values. A file of rules can have one more for each of its bytes, up to \
-5,000,000. Aliases can add 50,000 values, plus 32 for each byte of the keys and values that precede \
-them. Only the first 16 bytes of a key or value raise this limit, and each 48 bytes of text count as \
-another value.
+| file | limit |
+| --- | --- |
+| Users, networks, revocations, `crl`, `client-ca` | 64 MiB |
+| YAML | 32 MiB |
+| Other keys and certificates | 8 MiB |
+| Tokens, secrets, `cluster.keys-file` | 64 KiB |
+
+A YAML file can have 1,000,000 values of up to 4 MiB, including those from aliases. In a file of \
+rules, aliases can exceed that by one value for each byte, up to 4,000,000. Aliases can add 50,000 \
+values, plus 32 for each byte of the keys and values that precede them. Only the first 16 bytes of \
+a key or value raise this limit, and each 48 bytes of text count as another value.
 
 ## Secrets
 

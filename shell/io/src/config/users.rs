@@ -5,7 +5,7 @@ use crate::log;
 use crate::parse::list::FileErrors;
 use crate::parse::text::decode_lossy;
 use crate::sys::file_watch::{FileWatch, read_complete};
-use crate::sys::reload::{is_pipe_or_device, read};
+use crate::sys::reload::{FILE_MAX, is_pipe_or_device, read};
 use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
 use pico_core::internal::rules::clean_user;
@@ -41,6 +41,8 @@ struct Contents {
     errors: Option<String>,
     /// Whether the file has text, but no line that resembles `name:password` or a name.
     has_unknown_format: bool,
+    /// Whether the file exceeds a limit, so that none of its lines were read.
+    is_too_large: bool,
     /// The first line that seems to end with a comment, which is part of its password.
     commented_line: Option<u64>,
 }
@@ -109,8 +111,13 @@ impl UsersFile {
             read(&self.path)
         })?;
         let bad_name = self.redacted_error.clone().filter(|_| bytes.is_err());
-        let Contents { users, errors, has_unknown_format: is_foreign, commented_line } =
-            Contents::parse(&self.path, bytes);
+        let Contents {
+            users,
+            errors,
+            has_unknown_format: is_foreign,
+            is_too_large,
+            commented_line,
+        } = Contents::parse(&self.path, bytes);
         let errors = bad_name.or(errors);
         let changed = users != self.users;
         let is_first = !mem::replace(&mut self.was_polled, true);
@@ -124,8 +131,9 @@ impl UsersFile {
                 log::file_unusable("users-file", CLOSED, &why);
                 return None;
             }
-            // The file was overwritten by mistake, which is not an attempt to remove a user.
-            Some(why) if is_foreign && !was_invalid && !self.users.is_empty() => {
+            // The file was overwritten by mistake, or has grown too large. Neither is an attempt to
+            // remove a user.
+            Some(why) if (is_too_large || is_foreign && !was_invalid) && !self.users.is_empty() => {
                 log::users_unusable(&why);
                 return None;
             }
@@ -141,24 +149,32 @@ impl UsersFile {
 impl Contents {
     /// Parses the result of reading `file`.
     fn parse(file: &Path, bytes: Result<Vec<u8>, String>) -> Self {
-        let bytes = match bytes {
-            Ok(bytes) => bytes,
-            Err(why) => {
-                let errors = Some(format!("{}: {why}", file.display()));
-                return Self { errors, ..Self::default() };
-            }
+        let unread = |why: &str, is_too_large| {
+            let errors = Some(format!("{}: {why}", file.display()));
+            Self { errors, is_too_large, ..Self::default() }
         };
         // An encoding error invalidates only its own line.
-        let (text, encoding_error) = decode_lossy(&bytes);
-        let is_lossy = encoding_error.is_some();
-        let text = text.replace("\r\n", "\n");
+        let (text, is_lossy) = match bytes {
+            Ok(bytes) => decode_lossy(bytes),
+            Err(why) => {
+                return unread(&why, file.metadata().is_ok_and(|found| found.len() > FILE_MAX));
+            }
+        };
+        let lines = (1..).zip(text.lines().flat_map(|line| line.split('\r')));
+        let is_user = |line: &str| !matches!(line.trim_start().chars().next(), None | Some('#'));
+        if lines.clone().filter(|(_, line)| is_user(line)).nth(USERS_MAX).is_some() {
+            let why = format!(
+                "the file has more than {USERS_MAX} users; remove some, or use tokens or a login"
+            );
+            return unread(&why, true);
+        }
         let mut users = Users::default();
         let mut errors = FileErrors::default();
         let mut has_users = false;
         let mut commented_line = None;
-        for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
-            has_users |= line.contains(':') || line.split_whitespace().count() == 1;
-            if line.trim().is_empty() || line.trim_start().starts_with('#') {
+        for (number, line) in lines {
+            has_users |= line.contains(':') || line.split_whitespace().take(2).count() == 1;
+            if !is_user(line) {
                 continue;
             }
             if line.contains(" #") || line.contains("\t#") {
@@ -174,7 +190,8 @@ impl Contents {
             }
         }
         let errors = errors.into_result(file).err().map(|all| all.join("; "));
-        Self { users, has_unknown_format: errors.is_some() && !has_users, errors, commented_line }
+        let has_unknown_format = errors.is_some() && !has_users;
+        Self { users, errors, has_unknown_format, is_too_large: false, commented_line }
     }
 }
 
@@ -189,6 +206,11 @@ pub fn parse_user_line(line: &str) -> Result<String, &'static str> {
 }
 
 fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
+    if line.len() > LINE_BYTES_MAX {
+        return Err(format!(
+            "the line is longer than {LINE_BYTES_MAX} bytes; write one NAME:PASSWORD on each line"
+        ));
+    }
     let trimmed = parse_user_line(line)?;
     if trimmed.contains(char::is_control) {
         return Err("the line contains a control character".into());
@@ -200,6 +222,11 @@ fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
     }
     Ok(())
 }
+
+/// Maximum number of users in a file. Loading that many takes a few seconds and about 250 MiB.
+const USERS_MAX: usize = 1_000_000;
+/// Maximum length of a line, which parsing copies several times. It exceeds any name with a hash.
+const LINE_BYTES_MAX: usize = 4096;
 
 #[cfg(test)]
 mod tests {
@@ -259,6 +286,7 @@ mod tests {
             b"ann:$2y$secret",
             b"ann:secret\tx",
             b"ann:secret\xe4",
+            &b"ann:secret".repeat(500),
             b"a\0n\0n\0:\0x\0",
         ] {
             let Contents { users, errors, .. } = parse(&[b"# x\r\n", wrong, b"\nbob:b"].concat());
@@ -266,6 +294,21 @@ mod tests {
             assert!(why.starts_with("u:2: ") && !why.contains("secret") && !why.contains("ann"));
             assert!(users.len() == 1 && admits(&users, "bob:b"), "{why}");
         }
+    }
+
+    #[test]
+    fn file_beyond_a_limit_keeps_the_previous_users() {
+        let path = std::env::temp_dir().join(format!("pico-many-users-{}", std::process::id()));
+        let mut file = UsersFile::from_loaded(path.clone(), parse(b"ann:a").users);
+        let mut assert_kept = || {
+            assert!(assume_complete(|| file.reload_if_changed()).is_none());
+            assert!(file.is_unusable() && admits(file.users(), "ann:a"));
+        };
+        fs::write(&path, "b:b\n".repeat(USERS_MAX + 1)).unwrap();
+        assert_kept();
+        fs::File::create(&path).unwrap().set_len(FILE_MAX + 1).unwrap();
+        assert_kept();
+        fs::remove_file(&path).unwrap();
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The client secrets in `login.client-secret-file`, from which the cookie keys are derived.
 
 use crate::parse::text::decode;
-use crate::sys::reload::read;
+use crate::sys::reload::{SECRET_FILE_MAX, read_at_most};
 use pico_core::internal::digests::digest;
 use pico_core::internal::login::{Keys, SECRET_MIN};
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ pub(crate) struct Secrets {
 }
 
 pub(crate) fn load(file: &Path, client_id: &str) -> Result<Secrets, String> {
-    let text = decode(&read(file)?)?;
+    let text = decode(read_at_most(file, SECRET_FILE_MAX)?)?;
     let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     // Every line yields a key that is accepted, so a comment would let anyone forge cookies.
     let is_secret = |line: &&str| {

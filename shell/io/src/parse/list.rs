@@ -1,7 +1,7 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
-use super::invite;
 use super::yaml::{self, Field, Node, Value};
+use super::{invite, summary};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -22,11 +22,14 @@ pub(crate) fn parse_rules(
     if text.trim().is_empty() {
         return flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
     }
+    // Many rules can share a list, but a short file must not expand to that many values.
+    let values_max = yaml::VALUES_MAX + text.len().min(4 * yaml::VALUES_MAX);
+    if let Err((position, why)) = yaml::check_limits(text, values_max) {
+        return flaws.add(position.line, why);
+    }
     for (line, _, why) in yaml::find_invisible_chars(text) {
         flaws.warn(line, why);
     }
-    // A long list needs more values, but a short file must not expand to that many.
-    let values_max = yaml::VALUES_MAX + text.len().min(4 * yaml::VALUES_MAX);
     // Valid lines such as `paths: [/a/*]` would get a hint about quotes.
     match yaml::parse(text, values_max, |_| None) {
         Ok(Node { value: Value::List(items), .. }) => {
@@ -198,13 +201,13 @@ impl FileErrors {
 /// Formats the first messages in line order, and counts the others.
 fn format_with_lines(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
     let file = file.display();
-    let more = messages.len().saturating_sub(ERRORS_MAX);
     messages.sort_by_key(|(line, _)| *line);
-    let first = messages
-        .iter()
-        .take(ERRORS_MAX)
-        .map(|(line, why)| format!("{file}:{line}: {}", invite::redact(why)));
-    first.chain((more > 0).then(|| format!("{file}: and {more} more"))).collect()
+    let all = messages.iter().map(|(line, why)| format!("{file}:{line}: {}", invite::redact(why)));
+    let (mut shown, more) = summary::select(all, ERRORS_MAX);
+    if more > 0 {
+        shown.push(format!("{file}: and {more} more"));
+    }
+    shown
 }
 
 /// The number of errors that are displayed for one file.

@@ -2,6 +2,7 @@
 
 use super::channel::{Channel, Token};
 use super::{file_name, invite, text};
+use crate::sys::reload::SECRET_FILE_MAX;
 use pico_core::gossip::Key;
 use pico_core::internal::management::is_credential;
 use std::path::Path;
@@ -9,7 +10,7 @@ use std::path::Path;
 /// Reads a secret file. `name` is the configuration key to use in error messages.
 pub fn read(name: &str, file: &Path) -> Result<String, String> {
     file_name::check(file).map_err(|why| format!("{name}: {why}"))?;
-    text::read(&file_name::expand_home(file), FILE_MAX)
+    text::read(&file_name::expand_home(file), SECRET_FILE_MAX)
         .map_err(|why| format!("{name}: cannot read {}: {why}", file.display()))
 }
 
@@ -76,7 +77,5 @@ pub(crate) fn read_token(name: &str, file: &Path, tag: u8) -> Result<Token, Stri
     Ok(token)
 }
 
-/// Maximum size of a secret file in bytes.
-const FILE_MAX: u64 = 64 * 1024;
 /// The prefix of a JWT, whose header is a JSON object encoded in base64.
 pub(crate) const JWT_PREFIX: &str = "eyJ";

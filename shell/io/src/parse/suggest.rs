@@ -20,6 +20,9 @@ pub(crate) fn suggest_key<'a>(
     name: &str,
     known: impl Iterator<Item = &'a str> + Clone,
 ) -> Option<&'a str> {
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
     if let Some(below) = known.clone().find(|key| has_segment_prefix(key, name, '.')) {
         return Some(below);
     }
@@ -71,6 +74,9 @@ pub fn format_alternatives(names: impl IntoIterator<Item = impl Into<String>>) -
 /// Returns the known name with the smallest Damerau-Levenshtein distance to `name`, if that
 /// distance is at most a third of the longer name's length.
 pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
     let near = known.map(|key| (strsim::damerau_levenshtein(name, key), key)).min();
     near.filter(|(distance, key)| *distance <= name.len().max(key.len()) / 3).map(|(_, key)| key)
 }
@@ -79,6 +85,9 @@ pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
 pub(crate) fn has_segment_prefix(name: &str, start: &str, separator: char) -> bool {
     name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(separator))
 }
+
+/// The length beyond which a text is no misspelled name. Edit distances are slow to compute.
+const NAME_BYTES_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,10 @@
 //! Parses YAML into a tree with positions, for configuration files and files of rules.
 
-mod aliases;
 mod errors;
+mod limits;
 
 pub(crate) use errors::{find_invisible_chars, quoting_hint};
+pub(crate) use limits::{VALUES_MAX, check_limits};
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::budget::Budget;
@@ -49,16 +50,13 @@ pub(crate) struct Position {
     column: u64,
 }
 
-/// Parses a document that has at most `values_max` values after its aliases are expanded. `hint`
-/// can explain a syntax error from the text of its line.
+/// Parses a document that has passed [`check_limits`] with the same `values_max`. `hint` can
+/// explain a syntax error from the text of its line.
 pub(crate) fn parse(
     source: &str,
     values_max: usize,
     hint: fn(&str) -> Option<String>,
 ) -> Result<Node, (Position, String)> {
-    if let Some(line) = aliases::find_excessive_alias(source, values_max) {
-        return Err((Position { line, column: 1 }, errors::ALIAS_EXPANSION_MESSAGE.into()));
-    }
     let error =
         match serde_saphyr::from_str_with_options::<Node>(source, options(source, values_max)) {
             Ok(mut root) => {
@@ -80,11 +78,12 @@ pub(crate) fn has_duplicate_key(source: &str, values_max: usize) -> bool {
     serde_saphyr::from_str_with_options::<Node>(source, options).is_err()
 }
 
-/// Returns the parser's options. [`parse`] checks the aliases itself, so the parser's limits on
-/// their number are lifted.
+/// Returns the parser's options. [`check_limits`] has checked the aliases, so the parser's limits
+/// on their number are lifted.
 fn options(source: &str, values: usize) -> Options {
     let mut budget = Budget::default();
     budget.max_events = 3 * values;
+    budget.max_depth = limits::DEPTH_MAX;
     budget.max_nodes = values;
     budget.max_aliases = values;
     budget.max_anchors = values;
@@ -244,8 +243,6 @@ fn literal(converted: serde_json::Value) -> Value {
     Value::NumberOrBool(Box::new(Literal { converted, source_range: 0..0, text: String::new() }))
 }
 
-/// Maximum number of YAML values in a configuration file, which is enough for 200,000 listeners.
-pub(crate) const VALUES_MAX: usize = 1_000_000;
 /// Maximum number of errors that are collected for one file. An alias repeats its anchor's errors.
 pub(crate) const ERRORS_MAX: usize = 1000;
 

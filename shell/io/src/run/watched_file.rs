@@ -3,9 +3,9 @@
 use crate::log;
 use crate::parse::text;
 use crate::sys::file_watch::FileWatch;
-use crate::sys::reload::{FILE_MAX, is_pipe_or_device};
+use crate::sys::reload::{YAML_FILE_MAX, is_pipe_or_device};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// The configuration file of a running node or agent.
 pub(super) struct WatchedFile {
@@ -17,7 +17,7 @@ impl WatchedFile {
     /// Tracks the file from which the configuration was loaded at startup.
     pub(super) fn new(path: PathBuf) -> Self {
         let mut watch = FileWatch::before_first_load(vec![path.clone()]);
-        if read(&path) != text::read_cached(&path) {
+        if read(&path).map(Arc::new) != text::read_cached(&path) {
             watch = FileWatch::new(vec![path.clone()]);
         }
         Self { path, watch }
@@ -55,7 +55,7 @@ fn read(path: &Path) -> Result<String, String> {
     if is_pipe_or_device(path) {
         return Err("not a regular file".into());
     }
-    text::read(path, FILE_MAX)
+    text::read(path, YAML_FILE_MAX)
 }
 
 /// Sets a function that receives the error of each attempt to load a changed configuration file, or

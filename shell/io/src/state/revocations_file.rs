@@ -1,6 +1,8 @@
 //! The text file that preserves revocations across restarts (`cluster.revocations-file`).
 
 use super::file_system::sync_dir;
+use crate::parse::text::decode;
+use crate::sys::reload::{FILE_MAX, read_file};
 use pico_core::auth::{Revocation, Revoked};
 use pico_core::internal::records::{Kind, Record};
 use pico_core::internal::revocations::REVOCATIONS_MAX;
@@ -24,11 +26,12 @@ impl RevocationsFile {
     /// Reads the file. A missing file counts as empty.
     pub(crate) fn read(path: PathBuf) -> Result<Self, String> {
         let file = path.display();
-        let text = match fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        let bytes = match File::open(&path).and_then(|opened| read_file(&opened, FILE_MAX)) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(format!("{file}: cannot be read: {error}")),
         };
+        let text = decode(bytes).map_err(|why| format!("{file}: {why}"))?;
         let mut entries = BTreeSet::new();
         for (number, line) in (1..).zip(text.split_inclusive('\n')) {
             match Revocation::from_key(line.trim().as_bytes()) {

@@ -7,10 +7,12 @@
 //! which swap a symlink in a parent directory.
 
 use super::clock::system_now;
-use super::reload::{is_pipe_or_device, read};
+use super::reload::{FILE_MAX, is_pipe_or_device, read};
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -223,10 +225,31 @@ fn hash_contents(files: &[PathBuf]) -> u64 {
             let paths: BTreeSet<_> = entries.flatten().map(|entry| entry.path()).collect();
             hash_metadata(&Vec::from_iter(paths)).hash(&mut hash);
         } else if !is_pipe_or_device(file) {
-            read(file).hash(&mut hash);
+            hash_file(file).ok().hash(&mut hash);
         }
     }
     hash.finish()
+}
+
+/// Hashes a file without holding it in memory.
+fn hash_file(file: &Path) -> io::Result<u64> {
+    let file = File::open(file)?;
+    let size = file.metadata()?.len();
+    // No loader reads such a file.
+    if size > FILE_MAX {
+        return Ok(size);
+    }
+    let mut hash = DefaultHasher::new();
+    let mut reader = BufReader::new(file.take(FILE_MAX));
+    loop {
+        let piece = reader.fill_buf()?;
+        if piece.is_empty() {
+            return Ok(hash.finish());
+        }
+        hash.write(piece);
+        let count = piece.len();
+        reader.consume(count);
+    }
 }
 
 /// The interval at which the metadata of files is compared.
@@ -243,7 +266,7 @@ const STARTUP_WAIT_MAX: Duration = Duration::from_secs(10);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs::{self, File};
+    use std::fs;
     use std::time::SystemTime;
 
     /// A watched file with the text `old`, and a clock that advances by one second with each poll.

@@ -4,7 +4,7 @@ use crate::sys::file_watch::FileWatch;
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, RwLock};
@@ -167,18 +167,23 @@ impl<T> fmt::Debug for Reloadable<T> {
     }
 }
 
-/// Reads a file, or returns an error message. A pipe can be read only once, so its result is cached
-/// for the life of the process.
+/// Reads a file that can be a long list, or returns an error message.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
+    read_at_most(file, FILE_MAX)
+}
+
+/// Like [`read`], with another size limit. A pipe can be read only once, so its result is cached
+/// for the life of the process.
+pub(crate) fn read_at_most(file: &Path, max_bytes: u64) -> Result<Vec<u8>, String> {
     static PIPES: Mutex<BTreeMap<PathBuf, Result<Vec<u8>, String>>> = Mutex::new(BTreeMap::new());
     if let Some(bytes) = super::draft::contents(file) {
         return Ok(bytes);
     }
     if !is_pipe_or_device(file) {
-        return read_uncached(file);
+        return read_uncached(file, max_bytes);
     }
     let mut pipes = lock(&PIPES);
-    pipes.entry(file.to_owned()).or_insert_with(|| read_uncached(file)).clone()
+    pipes.entry(file.to_owned()).or_insert_with(|| read_uncached(file, max_bytes)).clone()
 }
 
 /// Returns whether the path is a pipe or a device, which may be readable only once.
@@ -186,32 +191,60 @@ pub(crate) fn is_pipe_or_device(path: &Path) -> bool {
     path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir())
 }
 
-fn read_uncached(file: &Path) -> Result<Vec<u8>, String> {
+fn read_uncached(file: &Path, max_bytes: u64) -> Result<Vec<u8>, String> {
     let opened = File::open(file).map_err(|error| {
         let here = std::env::current_dir().ok().filter(|_| file.is_relative());
         let here = here.map(|here| format!("; the path is relative to {}", here.display()));
         format!("cannot be read: {error}{}", here.unwrap_or_default())
     })?;
-    read_all(opened, FILE_MAX).map_err(|error| format!("cannot be read: {error}"))
+    read_file(&opened, max_bytes).map_err(|error| format!("cannot be read: {error}"))
+}
+
+/// Like [`read_all`], but refuses a regular file that is too large without reading it.
+pub fn read_file(file: &File, max_bytes: u64) -> io::Result<Vec<u8>> {
+    match file.metadata().ok().filter(Metadata::is_file).map(|metadata| metadata.len()) {
+        Some(size) if size > max_bytes => Err(too_large(max_bytes)),
+        size => read_sized(file, size.unwrap_or(max_bytes), max_bytes),
+    }
 }
 
 /// Reads `source` to its end. Fails if it has more than `max_bytes`, a multiple of 1 KiB, because
 /// a truncated file can look valid and lack a restriction.
 pub fn read_all(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut source = source.take(max_bytes + 1);
-    source.read_to_end(&mut bytes)?;
-    if source.limit() > 0 {
-        return Ok(bytes);
-    }
-    let (number, unit) =
-        if max_bytes < 1 << 20 { (max_bytes >> 10, "KiB") } else { (max_bytes >> 20, "MiB") };
-    let why = format!("the file is too large: the limit is {number} {unit}");
-    Err(io::Error::new(io::ErrorKind::FileTooLarge, why))
+    read_sized(source, max_bytes, max_bytes)
 }
 
-/// Maximum size of a file in bytes.
+fn read_sized(source: impl Read, expected_bytes: u64, max_bytes: u64) -> io::Result<Vec<u8>> {
+    // Unused capacity occupies no memory, whereas a buffer that grows is copied.
+    let mut bytes = Vec::with_capacity(usize::try_from(expected_bytes + 1).unwrap_or(0));
+    let mut source = source.take(max_bytes + 1);
+    source.read_to_end(&mut bytes)?;
+    if source.limit() == 0 {
+        return Err(too_large(max_bytes));
+    }
+    bytes.shrink_to_fit();
+    Ok(bytes)
+}
+
+fn too_large(max_bytes: u64) -> io::Error {
+    let (number, unit) =
+        if max_bytes < 1 << 20 { (max_bytes >> 10, "KiB") } else { (max_bytes >> 20, "MiB") };
+    let why = format!(
+        "the file is too large: the limit is {number} {unit}; check that it is the right file, or \
+         shorten it"
+    );
+    io::Error::new(io::ErrorKind::FileTooLarge, why)
+}
+
+/// Maximum size in bytes of a file of users, networks or revocations. Input that exceeds any limit
+/// must be refused within 100 MiB of memory, which leaves room for only one copy of such a file.
 pub(crate) const FILE_MAX: u64 = 64 << 20;
+/// Maximum size of a YAML file in bytes. The parser copies a value before its length is known.
+pub(crate) const YAML_FILE_MAX: u64 = FILE_MAX / 2;
+/// Maximum size of a file of keys or certificates in bytes, about 30 times a system's CA bundle.
+pub const KEY_FILE_MAX: u64 = 8 << 20;
+/// Maximum size of a token, a profile or another secret file in bytes.
+pub const SECRET_FILE_MAX: u64 = 64 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -268,9 +301,9 @@ mod tests {
     fn input_over_the_size_limit_is_rejected() {
         assert_eq!(read_all(io::repeat(b'#').take(1024), 1024).unwrap().len(), 1024);
         let error = read_all(io::repeat(b'#').take(1025), 1024).unwrap_err();
-        assert!(error.to_string().ends_with("the limit is 1 KiB"), "{error}");
+        assert!(error.to_string().contains("the limit is 1 KiB"), "{error}");
         #[cfg(unix)]
-        assert!(read(Path::new("/dev/zero")).unwrap_err().ends_with("the limit is 64 MiB"));
+        assert!(read(Path::new("/dev/zero")).unwrap_err().contains("the limit is 64 MiB"));
     }
 
     #[test]

@@ -15,10 +15,12 @@ use files::write_atomically;
 use pico_io::config::{Refusal, has_server_file};
 use pico_io::log;
 use pico_io::parse::address::format_host_port;
+use pico_io::parse::text;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::overwrite;
 use pico_io::sys::platform::Platform;
+use pico_io::sys::reload::KEY_FILE_MAX;
 use pico_io::sys::shell::Shell;
 use std::fmt::Write as _;
 use std::fs;
@@ -220,7 +222,9 @@ fn load_ca(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
         );
         return Err(io::Error::new(io::ErrorKind::NotFound, why).into());
     }
-    let read = |file: &Path| fs::read_to_string(file).map_err(|error| file_error(file, &error));
+    let read = |file: &Path| {
+        text::read(file, KEY_FILE_MAX).map_err(|why| file_error(file, &io::Error::other(why)))
+    };
     Authority::from_pem(&read(&cert)?, &read(&key)?, Clock::unix_now()).map_err(|wrong| {
         let (file, why) = match wrong {
             InvalidCaFile::Cert(why) => (&cert, why),

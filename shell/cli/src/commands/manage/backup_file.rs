@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use pico_core::internal::api::management::BackupPage;
 use pico_core::internal::management::decode_page;
 use pico_core::internal::records::Record;
-use pico_io::parse::text;
+use pico_io::parse::lines::Lines;
 use pico_io::sys::clock::Clock;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -39,30 +39,24 @@ impl<'a> Writer<'a> {
 /// Verifies a whole backup, and returns its pages. The encoding and the line endings do not matter,
 /// because PowerShell, editors and secret stores change them.
 pub(super) fn read(input: &mut dyn Read) -> io::Result<Vec<Value>> {
-    // Another kind of file can be huge or endless.
-    let mut bytes = Vec::new();
-    input.take(HEADER_MAX_BYTES).read_to_end(&mut bytes)?;
-    if !has_header(&String::from_utf8_lossy(&bytes)) {
-        return Err(io::Error::other(NOT_A_BACKUP_MESSAGE));
-    }
-    input.read_to_end(&mut bytes)?;
-    let text = text::decode(&bytes).map_err(|_| io::Error::other(DAMAGED_MESSAGE))?;
-    drop(bytes);
-    let mut lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+    let mut lines = Lines::new(input);
     let mut hash = Context::new(&SHA256);
-    match parse_line(lines.next(), &mut hash)[FORMAT_KEY].as_u64() {
+    let header = lines.next_line(LINE_MAX_BYTES)?.unwrap_or_default();
+    match parse_line(&header, &mut hash)[FORMAT_KEY].as_u64() {
         Some(FORMAT_VERSION) => {}
         Some(_) => return Err(io::Error::other(NEWER_VERSION_MESSAGE)),
         None => return Err(io::Error::other(NOT_A_BACKUP_MESSAGE)),
     }
+    let mut next_line =
+        || lines.next_line(LINE_MAX_BYTES)?.ok_or_else(|| io::Error::other(LONG_LINE_MESSAGE));
     let mut pages: Vec<Value> = Vec::new();
     while pages.last().is_none_or(|page| !page["next"].is_null()) {
-        let page = parse_line(lines.next(), &mut hash);
+        let page = parse_line(&next_line()?, &mut hash);
         page_records(&page)?;
         pages.push(page);
     }
     let expected = trailer(hash.clone());
-    if parse_line(lines.next(), &mut hash) != expected || lines.next().is_some() {
+    if parse_line(&next_line()?, &mut hash) != expected || !next_line()?.is_empty() {
         return Err(io::Error::other(DAMAGED_MESSAGE));
     }
     Ok(pages)
@@ -80,9 +74,8 @@ pub(super) fn page_records(page: &Value) -> io::Result<Vec<Record>> {
     decode_page(&page).map_err(io::Error::other)
 }
 
-/// Returns null if the line is missing, too long or not JSON.
-fn parse_line(line: Option<&str>, hash: &mut Context) -> Value {
-    let line = line.filter(|line| line.len() < LINE_MAX_BYTES).unwrap_or_default();
+/// Returns null if the line is not JSON.
+fn parse_line(line: &str, hash: &mut Context) -> Value {
     hash.update(line.as_bytes());
     serde_json::from_str(line).unwrap_or_default()
 }
@@ -95,9 +88,10 @@ const FORMAT_KEY: &str = "pico_backup";
 const FORMAT_VERSION: u64 = 1;
 /// The size of the largest request body that a node accepts.
 const LINE_MAX_BYTES: usize = 1 << 20;
-const HEADER_MAX_BYTES: u64 = 256;
 
 const NOT_A_BACKUP_MESSAGE: &str = "expected a file from pico backup";
 const NEWER_VERSION_MESSAGE: &str =
     "the backup is from a newer version of Pico; upgrade to restore it";
+const LONG_LINE_MESSAGE: &str =
+    "the backup is damaged: a line is longer than 1 MiB; restore another copy";
 const DAMAGED_MESSAGE: &str = "the backup is truncated or damaged";

@@ -125,7 +125,7 @@ fn read_token_or_invite(file: &Path) -> Result<String, Failure> {
         return Ok(secret::read_line_or_invite("FILE", file).map_err(Refusal)?);
     }
     let bytes = read_all(io::stdin().lock(), STDIN_MAX).map_err(|error| error.to_string());
-    let text = bytes.and_then(|bytes| decode(&bytes));
+    let text = bytes.and_then(decode);
     Ok(text.map_err(|why| Refusal(format!("cannot read standard input: {why}")))?)
 }
 

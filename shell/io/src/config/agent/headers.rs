@@ -18,7 +18,9 @@ pub(super) fn add_rule(list: &mut Vec<HeaderRule>, text: &str) -> Result<(), Str
         list.push(HeaderRule::parse(&if is_quoted { clean(&text) } else { text })?);
     }
     if list.len() > RULES_MAX {
-        Err(format!("expected at most {RULES_MAX} headers"))
+        Err(format!(
+            "expected at most {RULES_MAX} headers; remove some, or set them in the service"
+        ))
     } else {
         Ok(())
     }

@@ -66,7 +66,8 @@ impl Agent {
             let is_same_route = |a: &&Entry, b: &&Entry| {
                 a.name != ROUTES_KEY && a.name.split('.').next() == b.name.split('.').next()
             };
-            for route in entries.chunk_by(is_same_route) {
+            // The first route beyond the limit reports it.
+            for route in entries.chunk_by(is_same_route).take(ROUTES_MAX + 1) {
                 errors.ok_or_record(self.add_route_item(index, item, &settings, route));
             }
             let endpoint = self.options.listeners[index].endpoint.clone();
@@ -123,7 +124,9 @@ impl Agent {
             return Err(format!("{prefix} has two routes; remove one of them"));
         }
         if others.len() >= ROUTES_MAX {
-            return Err(format!("expected at most {ROUTES_MAX} routes for one listener"));
+            return Err(format!(
+                "expected at most {ROUTES_MAX} routes for one listener; use several endpoints"
+            ));
         }
         let route = if Folder::is_path(addr) {
             self.folder_route(index, prefix, addr, draft)

@@ -2,8 +2,8 @@
 
 use super::Server;
 use crate::config::ConfigErrors;
+use crate::sys::reload::read;
 use crate::transport::tls::{ClientAuth, Files};
-use std::fs;
 use std::path::Path;
 
 impl Server {
@@ -88,7 +88,7 @@ impl Server {
 
 /// Returns whether two paths name the same file, or copies of one file.
 fn is_same_file(one: &Path, other: &Path) -> bool {
-    one == other || matches!((fs::read(one), fs::read(other)), (Ok(one), Ok(other)) if one == other)
+    one == other || matches!((read(one), read(other)), (Ok(one), Ok(other)) if one == other)
 }
 
 pub(super) fn requires_certificate(port: &Files) -> bool {

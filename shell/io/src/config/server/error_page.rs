@@ -23,5 +23,5 @@ impl Server {
 }
 
 fn load(file: &Path) -> Result<ErrorPage, String> {
-    ErrorPage::parse(&decode(&read(file)?)?).map_err(|why| why.to_string())
+    ErrorPage::parse(&decode(read(file)?)?).map_err(|why| why.to_string())
 }

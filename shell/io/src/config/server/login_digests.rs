@@ -6,7 +6,7 @@ use crate::config::key::Key;
 use crate::config::layers::Layers;
 use crate::config::value::{flag, parse_long_duration, split_list};
 use crate::login::{Protocol, Provider};
-use crate::sys::reload::{Reloadable, read};
+use crate::sys::reload::{KEY_FILE_MAX, Reloadable, read_at_most};
 use pico_core::internal::digests::digest;
 use pico_core::internal::rules::clean;
 use serde_json::{Value, json};
@@ -85,7 +85,7 @@ impl Source {
 
     fn from_file(path: PathBuf) -> Self {
         Self::File(Arc::new(Reloadable::infallible(vec![path.clone()], move || {
-            let bytes = read(&path).ok()?;
+            let bytes = read_at_most(&path, KEY_FILE_MAX).ok()?;
             let text = String::from_utf8_lossy(&bytes);
             Some(digest(&json!(text.split_whitespace().collect::<BTreeSet<_>>())))
         })))

@@ -18,9 +18,7 @@ pub(super) fn describe(error: &Error) -> String {
         Error::UnknownAnchor { .. } => {
             "unknown YAML alias; define its anchor (&name) earlier, or quote the value".into()
         }
-        Error::Budget { .. } => "the file is too large or too deeply nested".into(),
-        Error::AliasReplayLimitExceeded { .. } => ALIAS_EXPANSION_MESSAGE.into(),
-        Error::AliasError { error, .. } if matches!(**error, Error::Budget { .. }) => {
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
             ALIAS_EXPANSION_MESSAGE.into()
         }
         Error::AliasError { error, .. } => describe(error),
@@ -82,8 +80,10 @@ fn translate(found: &str) -> String {
     }
 }
 
-pub(super) const ALIAS_EXPANSION_MESSAGE: &str =
-    "the file is too large after its YAML aliases are expanded";
+const ALIAS_EXPANSION_MESSAGE: &str =
+    "the file is too large after its YAML anchors and aliases are expanded; use fewer of them";
+pub(super) const NESTING_MESSAGE: &str =
+    "the file is nested more than 64 levels deep; check its brackets and indentation";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
 const TRANSLATIONS: [(&str, &str); 12] = [
@@ -98,8 +98,8 @@ const TRANSLATIONS: [(&str, &str); 12] = [
         "unexpected colon; check the indentation of this key, and quote any value that contains \
          ': '",
     ),
-    ("budget breached", "the file is too large or too deeply nested"),
-    ("recursion limit", "the file is too large or too deeply nested"),
+    ("budget breached", ALIAS_EXPANSION_MESSAGE),
+    ("recursion limit", NESTING_MESSAGE),
     ("unexpected character", "a value that starts with this character must be quoted"),
     (
         "unknown escape",

@@ -7,7 +7,7 @@ use crate::log;
 use crate::parse::config_error::ConfigError;
 use crate::sys::clock::Clock;
 use crate::sys::file_watch::POLL_INTERVAL;
-use crate::sys::reload::{Reloadable, read};
+use crate::sys::reload::{KEY_FILE_MAX, Reloadable, read_at_most};
 use crate::transport::stream::Tls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -181,7 +181,8 @@ impl ClientTls {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {
             let file = file.as_ref()?;
-            let pem = read(file).and_then(|bytes| Pem::parse(&bytes).map_err(String::from));
+            let pem = read_at_most(file, KEY_FILE_MAX)
+                .and_then(|bytes| Pem::parse(&bytes).map_err(String::from));
             pem.map_err(|why| wrong.push(ConfigError::in_file(key, file, &why))).ok()
         };
         let roots = take(ROOT_CAS, &self.root_cas);

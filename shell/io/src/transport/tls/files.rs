@@ -8,7 +8,7 @@ use super::sni_resolver::SniResolver;
 use super::{ManagedCertificates, provider, unexpected_error};
 use crate::parse::config_error::ConfigError;
 use crate::sys::file_watch::read_complete;
-use crate::sys::reload::{Reloadable, read};
+use crate::sys::reload::{KEY_FILE_MAX, Reloadable, read, read_at_most};
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
@@ -96,7 +96,7 @@ impl Files {
     /// Returns the certificate files that contain a certificate expired at `now`, in Unix seconds.
     pub fn expired(&self, now: u64) -> impl Iterator<Item = &PathBuf> {
         self.cert.iter().filter(move |file| {
-            let bytes = read(file).unwrap_or_default();
+            let bytes = read_at_most(file, KEY_FILE_MAX).unwrap_or_default();
             let found = Pem::parse(&bytes).unwrap_or_default().certificates;
             found.iter().filter_map(super::validity).any(|(_, end)| end < now)
         })
@@ -125,7 +125,12 @@ impl Files {
         let mut wrong = Vec::new();
         let mut pems = Vec::new();
         for (key, file) in self.all() {
-            let bytes = if key == CRL { read_complete(file) } else { read(file) };
+            let bytes = match key {
+                CRL => read_complete(file),
+                // A bundle of CAs can include their CRLs.
+                CLIENT_CA => read(file),
+                _ => read_at_most(file, KEY_FILE_MAX),
+            };
             let parse = if key == CRL { Pem::parse_crls } else { Pem::parse };
             let pem = bytes.and_then(|bytes| parse(&bytes).map_err(String::from));
             match pem {

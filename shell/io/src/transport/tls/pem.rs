@@ -196,11 +196,11 @@ fn lines(bytes: &[u8]) -> Result<Vec<String>, PemError> {
         }
         [..] => {}
     }
-    // A chain that was joined from several files can have a byte order mark before each part.
-    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
-    if !text.contains(BEGIN) {
+    if !bytes.windows(BEGIN.len()).any(|window| window == BEGIN.as_bytes()) {
         return Err(PemError::Input("is not PEM: no line starts with -----BEGIN"));
     }
+    // A chain that was joined from several files can have a byte order mark before each part.
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
     let lines = text.split(['\n', '\r']).map(str::trim_ascii);
     Ok(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
