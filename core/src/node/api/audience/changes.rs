@@ -111,7 +111,7 @@ impl Comparison<'_> {
 
     fn addresses_of(self, endpoints: &BTreeSet<EndpointId>) -> BTreeSet<Address> {
         let before = EffectiveAccess { snapshot: self.before, ..self.after };
-        let of_both = |id| [before.addresses_of(id), self.after.addresses_of(id)].concat();
+        let of_both = |id| before.addresses_of(id).into_iter().chain(self.after.addresses_of(id));
         endpoints.iter().flat_map(of_both).collect()
     }
 
@@ -126,24 +126,22 @@ impl Comparison<'_> {
     fn compare_address(self, address: &Address, findings: &mut Findings) {
         let view = |snapshot| EffectiveAccess { snapshot, ..self.after };
         let old_destination = self.resolve(view(self.before), address);
-        let stated_destination = self.resolve(view(self.stated), address);
         let new_destination = self.resolve(self.after, address);
         let old = old_destination.as_ref().map(|to| to.audience(view(self.before)));
-        let stated = stated_destination.as_ref().map(|to| to.audience(view(self.stated)));
         let new = new_destination.as_ref().map(|to| to.audience(self.after));
         let Some(destination) = new_destination.as_ref().or(old_destination.as_ref()) else {
             return;
         };
-        let mut change = AccessChange {
+        let describe = || AccessChange {
             address: self.after.display(address),
             endpoint: destination.name.clone(),
-            before: old.as_ref().map_or("nobody".into(), Audience::summary),
-            after: new.as_ref().map_or("nobody".into(), Audience::summary),
+            before: old.as_ref().map_or_else(|| "nobody".into(), Audience::summary),
+            after: new.as_ref().map_or_else(|| "nobody".into(), Audience::summary),
             ..AccessChange::default()
         };
         let (Some(old), Some(new)) = (&old, &new) else {
             // Adding or removing an address is what its request states.
-            change.opened = new.is_some();
+            let change = AccessChange { opened: new.is_some(), ..describe() };
             if change.before != change.after {
                 findings.changes.push(change);
             }
@@ -151,13 +149,15 @@ impl Comparison<'_> {
         };
         let is_locked_out = findings.note_remaining_access(self, destination, old, new);
         if let Some(lost) = findings.comparer.lost_condition(old, new) {
-            change.opened = true;
+            let mut change = AccessChange { opened: true, ..describe() };
             if change.before == change.after {
                 findings.minor_changes += 1;
                 change.after = format!("{} ({})", change.after, lost.requirement.relaxation());
             }
-            change.side_effect = stated
-                .is_some_and(|stated| findings.comparer.lost_condition(&stated, new).is_some());
+            change.side_effect = self.resolve(view(self.stated), address).is_some_and(|to| {
+                let stated = to.audience(view(self.stated));
+                findings.comparer.lost_condition(&stated, new).is_some()
+            });
             let replaces_credentials =
                 credentials(old).is_some_and(|before| Some(before) != credentials(new));
             if replaces_credentials {
@@ -165,17 +165,17 @@ impl Comparison<'_> {
             } else if change.side_effect {
                 change.warning_code = Some("access_widened".into());
             }
+            findings.changes.push(change);
         } else if new.is_nobody() && !old.is_nobody() {
+            let mut change = describe();
             let registry = &self.after.snapshot.registry;
             let is_suspended = registry.suspended.get(owning_tenant(&destination.name)).is_some();
             let is_known = destination.name.parse().is_ok_and(|id| self.after.is_known(&id));
             if is_known && !is_suspended && !is_locked_out {
                 change.warning_code = Some("access_closed".into());
             }
-        } else {
-            return;
+            findings.changes.push(change);
         }
-        findings.changes.push(change);
     }
 
     fn resolve(self, view: EffectiveAccess<'_>, address: &Address) -> Option<Destination> {

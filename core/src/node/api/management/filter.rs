@@ -67,12 +67,12 @@ impl Filter {
             }
             if let Some((_, item)) = item {
                 // Two levels of nesting indent the item as the response does.
-                bytes += format!("{:#}", json!([[item]])).len();
+                bytes += serde_json::to_vec_pretty(&[[&item]]).map_or(0, |text| text.len());
                 items.push(item);
             }
             last = Some(key);
         }
-        Output::new(&json!({ name: items, "next": next }))
+        Output::page(name, items, json!(next))
     }
 }
 

@@ -48,6 +48,12 @@ impl Output {
         }
     }
 
+    /// Creates the response for one page of the list `name`, without copying its items.
+    pub(super) fn page(name: &str, items: Vec<Value>, next: Value) -> Self {
+        let fields = Map::from_iter([(name.into(), Value::Array(items)), ("next".into(), next)]);
+        Self { fields, ..Self::new(&()) }
+    }
+
     /// Creates a response in another format than JSON.
     pub(super) fn raw(reply: Reply) -> Self {
         Self { raw_reply: Some(Box::new(reply)), ..Self::new(&()) }
@@ -179,8 +185,9 @@ impl From<Output> for Response {
             return Self::Http(reply);
         }
         let etag = fields.get("etag").and_then(Value::as_str).map(|tag| format!("\"{tag}\""));
-        let mut reply =
-            local_response::json(status, format!("{:#}\n", Value::Object(fields)).as_bytes());
+        let mut body = serde_json::to_vec_pretty(&fields).expect("all maps have string keys");
+        body.push(b'\n');
+        let mut reply = local_response::json(status, &body);
         if let Some(etag) = etag {
             reply.0.fields.push(b"etag", etag.as_bytes());
         }

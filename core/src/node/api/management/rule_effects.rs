@@ -153,6 +153,10 @@ pub(super) fn review_access(
     let key = pattern.as_str();
     let stated = new.and_then(|new| compile(tx, pattern, &new.stated_over(old)));
     let new = new.and_then(|new| compile(tx, pattern, new));
+    if new.is_some() && new == stated {
+        // The request states all of its effects, so a comparison could find no side effect.
+        return access_review::check_doubts(tx);
+    }
     let set = |objects: &mut Registry, rule: Option<Rule>| {
         let is_passthrough = rule.as_ref().is_some_and(|rule| rule.passthrough);
         objects.passthrough_rules.set(key, is_passthrough.then_some(()));

@@ -397,8 +397,9 @@ impl PageRequest {
         name: &str,
         mut all: impl Iterator<Item = (K, T)>,
     ) -> Output {
-        let (keys, items): (Vec<_>, Vec<_>) = all.by_ref().take(self.limit).unzip();
-        Output::new(&json!({ name: items, "next": all.next().and(keys.last()) }))
+        let page = all.by_ref().take(self.limit).map(|(key, item)| (key, json!(item)));
+        let (keys, items): (Vec<_>, Vec<_>) = page.unzip();
+        Output::page(name, items, json!(all.next().and(keys.last())))
     }
 }
 

@@ -150,19 +150,20 @@ pub(super) fn check_rule_names(list: &mut List, node: &NodeView<'_>, cx: &Contex
     for id in &online {
         by_tenant.entry(id.tenant_name()).or_default().push(id);
     }
-    let mut searches = 0;
+    let mut searches_by_tenant = BTreeMap::<Option<&str>, usize>::new();
     for rule in visible_rules(node, cx) {
         let name = rule.endpoint.as_str();
         if name.parse().is_ok_and(|id| access.is_known(&id)) {
             continue;
         }
         // A tenant's rule is a mistake only for one of that tenant's endpoints.
-        let tenant = owning_tenant(name);
-        let candidates = if node.registry().tenant(tenant).is_some() {
-            by_tenant.get(tenant).map_or(&[][..], Vec::as_slice)
-        } else {
-            searches += 1;
-            if searches > SEARCHES_MAX { &[] } else { online.as_slice() }
+        let tenant = Some(owning_tenant(name)).filter(|own| node.registry().tenant(own).is_some());
+        let searches = searches_by_tenant.entry(tenant).or_default();
+        *searches += 1;
+        let candidates = match tenant {
+            _ if *searches > SEARCHES_MAX => &[][..],
+            Some(tenant) => by_tenant.get(tenant).map_or(&[][..], Vec::as_slice),
+            None => online.as_slice(),
         };
         let likely = access.likely_endpoint(&rule.endpoint, candidates, |id| !access.has_rule(id));
         let is_visible =
@@ -276,7 +277,8 @@ fn add_endpoints(list: &mut List, problem: &Problem, keys: impl Iterator<Item = 
 const KEYS_MAX: usize = 1_000;
 const REPLICA_HINT: &str = "stop the other agent (pico status agents), give all agents the same \
     restrictions and version, or move the restrictions to the server with pico rule set";
-/// The maximum number of rules without a tenant that are compared with all endpoints.
+/// The maximum number of one tenant's rules that are compared with all of its endpoints. The same
+/// limit applies to the rules without a tenant.
 const SEARCHES_MAX: usize = 100;
 const BLOCKED_HINT: &str = "pico explain ENDPOINT shows the rule or setting behind each condition";
 const RULE_NAME_HINT: &str =
