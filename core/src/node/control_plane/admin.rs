@@ -12,6 +12,7 @@ use crate::node::api::node_view::{ClusterView, NodeView};
 use crate::node::api::query::response::MissingNodes;
 use crate::node::api::query::{Answer, Context, Job};
 use crate::node::message::ToWorker;
+use crate::node::model::status::AdminPage;
 
 impl ControlPlane {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
@@ -79,7 +80,8 @@ impl ControlPlane {
             Answer::Response(response) => self.io.respond(request.id, response),
             Answer::Metrics(mut metrics, counters) => {
                 metrics.tally = self.queries.sum_counters(counters);
-                self.io.respond(request.id, Response::Metrics(metrics));
+                let page = self.config.renderer.render_page(AdminPage::Metrics(&metrics));
+                self.io.respond(request.id, Response::Http(Box::new(page)));
             }
             Answer::Edit(edit) => self.edit_revocations(request, edit),
         }

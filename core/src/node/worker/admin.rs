@@ -88,7 +88,7 @@ impl Worker {
 
     pub(super) fn finish_admin_request(&mut self, ask: QueryId, response: Response) {
         let Some(open) = self.admin_requests.close(ask) else { return };
-        self.deliver_reply(open.origin, self.io.config.renderer.render_response(response));
+        self.deliver_reply(open.origin, response.into_reply());
     }
 
     pub(super) fn deliver_reply(&mut self, (conn, serial): RequestOrigin, reply: Reply) {

@@ -29,10 +29,12 @@ use pico_core::internal::records::Record;
 use pico_core::internal::server::{ToControlPlane, ToVerifier};
 use pico_core::log_event::LogEvent;
 use pico_core::node::{ControlPlane, Message, NodeConfig, StoredState, Worker};
+use std::future::poll_fn;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
 /// A node whose ports are bound and that is ready to run.
@@ -249,8 +251,8 @@ impl Plan {
             .map_err(|error| io::Error::new(error.kind(), format!("proxy.udp: {error}")))
     }
 
-    /// Runs the node until it has drained. The first worker runs on this thread, and the others on
-    /// their own threads.
+    /// Runs the node until it has drained. The control plane runs on this thread, and each worker
+    /// on a thread of its own, so that changes and queries do not delay requests.
     ///
     /// If `signals` is set, the first shutdown signal drains the node and the second exits the
     /// process.
@@ -291,8 +293,7 @@ impl Plan {
             let worker = Worker::new(self.clock.now(), id, &config, &self.seed);
             Ok((worker, self.driver_config(&config, &dispatcher, Address::Worker(id))?))
         });
-        let mut workers = workers.collect::<io::Result<Vec<_>>>()?;
-        let first = workers.remove(0);
+        let workers = workers.collect::<io::Result<Vec<_>>>()?;
         let datagrams = Some(self.gossip.1.try_clone()?);
         let node = (
             node,
@@ -339,17 +340,19 @@ impl Plan {
             // Install the signal handlers before any worker starts, so that even an early signal
             // drains gracefully.
             let signals = drain.is_some().then(P::signals).transpose()?;
-            for (id, (worker, driver_config)) in (1..).zip(workers) {
+            let mut node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
+            // Inherited sockets already have probes of `/ready`, which must not overtake the control
+            // plane's first messages to the workers.
+            let first_turn = poll_fn(|cx| Poll::Ready(node.as_mut().poll(cx))).await;
+            for (id, (worker, driver_config)) in workers.into_iter().enumerate() {
                 let name = format!("pico-worker-{id}");
                 threads.spawn::<P, _>(&name, driver_config, move || worker, |_| ())?;
             }
-            let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
-            let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
-            process::run_until_shutdown::<P>(
-                vec![node, first, threads.all_exited()],
-                signals.zip(drain),
-            )
-            .await
+            let mut tasks = vec![threads.all_exited()];
+            if first_turn.is_pending() {
+                tasks.push(node);
+            }
+            process::run_until_shutdown::<P>(tasks, signals.zip(drain)).await
         })??;
         threads.join()?;
         drop((writer, acme, watcher));

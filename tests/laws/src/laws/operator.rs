@@ -5,9 +5,7 @@ use crate::choices::Choices;
 use pico_core::Reason;
 use pico_core::internal::admin::{Caller, Request, Response, parse_operation};
 use pico_core::internal::server::ToWorker;
-use pico_core::internal::status::{ControlPlaneMetrics, Format, GossipStatus, Metrics, NodeStatus};
 use pico_core::node::Worker as Machine;
-use pico_core::{Instant, Seed, gossip};
 use std::sync::Arc;
 
 /// The control plane's reaction to a request.
@@ -15,8 +13,6 @@ use std::sync::Arc;
 pub enum Said {
     /// A request for the worker's part.
     Gather,
-    /// The metrics, without this many workers.
-    Metrics(u16),
     /// An empty list of tunnels.
     Tunnels,
     /// An HTTP response from another node.
@@ -28,8 +24,7 @@ pub enum Said {
 pub(super) fn draw_reply(choices: &mut Choices) -> Said {
     match choices.below(8) {
         0..=2 => Said::Gather,
-        3..=4 | 6 => Said::Tunnels,
-        5 => Said::Metrics(*choices.pick(&[0, 1, 3])),
+        3..=6 => Said::Tunnels,
         _ => *choices.pick(&[Said::Other, Said::Refused]),
     }
 }
@@ -38,25 +33,6 @@ pub(super) fn draw_reply(choices: &mut Choices) -> Said {
 pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
     let response = match said {
         Said::Gather => return ToWorker::Query(1, Arc::clone(request)),
-        Said::Metrics(silent) => {
-            let (about, counters) = Default::default();
-            let numbers = NodeStatus {
-                ready: true,
-                draining: false,
-                endpoints: 1,
-                endpoints_here: 1,
-                gossip: gossip_status(),
-            };
-            Response::Metrics(Box::new(Metrics {
-                about,
-                tally: counters,
-                workers: 4,
-                silent,
-                numbers,
-                control_plane: ControlPlaneMetrics::default(),
-                format: Format::Prometheus,
-            }))
-        }
         Said::Tunnels => Response::Json(200, "{\"total\": 0, \"tunnels\": []}\n".into()),
         Said::Other => Response::Json(404, "{}\n".into()),
         Said::Refused => Response::Error(Reason::UnknownNode),
@@ -125,16 +101,3 @@ pub(super) const STATUS_REQUESTS: [&[u8]; 10] = [
     b"GET /pico/v1/status/tunnels HTTP/1.1\r\nHost: localhost\r\n\r\n",
     b"GET /pico/v1/status/nodes?node=n2 HTTP/1.1\r\nHost: localhost\r\n\r\n",
 ];
-
-fn gossip_status() -> GossipStatus {
-    let settings = crate::defaults::single_server().gossip;
-    let gossip = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
-    GossipStatus {
-        cluster: gossip.cluster().into(),
-        me: gossip.me().clone(),
-        counts: gossip.counts(),
-        states: gossip::State::ALL.map(|state| (state, 0)),
-        health: gossip.health(),
-        lag: gossip.lag(),
-    }
-}

@@ -1,6 +1,6 @@
-//! A worker's requests that wait for the control plane, and the rendering of their responses.
+//! A worker's requests that wait for the control plane.
 
-use super::{Operation, Request, Response};
+use super::{Operation, Request};
 use crate::basics::id::{ConnId, QueryId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
@@ -8,10 +8,8 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::node::api::query::revocations::RevokeQuery;
 use crate::node::model::fair_shares::FairShares;
-use crate::node::model::status::{AdminPage, Renderer};
-use crate::proxy::local_response::{self, Reply};
 
-/// The connections that wait for a [`Response`], each with its timeout.
+/// The connections that wait for a [`Response`](super::Response), each with its timeout.
 #[derive(Default, Debug)]
 pub(in crate::node) struct OpenRequests {
     open: BTreeMap<QueryId, OpenRequest>,
@@ -74,18 +72,6 @@ impl OpenRequests {
 
     pub(in crate::node) fn deadline(&self) -> Option<Instant> {
         self.open.values().map(|open| open.deadline).min()
-    }
-}
-
-impl Renderer {
-    /// Converts a response to HTTP.
-    pub(in crate::node) fn render_response(self, response: Response) -> Reply {
-        match response {
-            Response::Json(status, json) => local_response::json(status, &json),
-            Response::Http(reply) => *reply,
-            Response::Metrics(metrics) => self.render_page(AdminPage::Metrics(&metrics)),
-            Response::Error(reason) => local_response::error_response(reason, ""),
-        }
     }
 }
 

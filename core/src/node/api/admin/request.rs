@@ -12,7 +12,6 @@ use crate::cluster::management::Registry;
 use crate::node::api::management::Command;
 use crate::node::api::query::Job;
 use crate::node::api::query::metrics::MetricsQuery;
-use crate::node::model::status::Metrics;
 use crate::proxy::local_response::{self, Reply};
 use serde::Serialize;
 
@@ -73,8 +72,6 @@ pub enum Response {
     Json(u16, Bytes),
     /// A response with headers of its own.
     Http(Box<Reply>),
-    /// The metrics, which the worker renders.
-    Metrics(Box<Metrics>),
     /// The standard error response for this reason.
     Error(Reason),
 }
@@ -129,6 +126,15 @@ impl Response {
         }
     }
 
+    /// Converts the response to HTTP.
+    pub(in crate::node) fn into_reply(self) -> Reply {
+        match self {
+            Self::Json(status, json) => local_response::json(status, &json),
+            Self::Http(reply) => *reply,
+            Self::Error(reason) => local_response::error_response(reason, ""),
+        }
+    }
+
     /// Adds warnings to the response's JSON object.
     pub(in crate::node) fn with_warnings(self, warnings: &Warnings) -> Self {
         if warnings.codes.is_empty() {
@@ -139,7 +145,7 @@ impl Response {
             Self::Error(reason) => {
                 (reason.codes().status, local_response::error_response(reason, "").1.freeze())
             }
-            Self::Http(_) | Self::Metrics(_) => return self,
+            Self::Http(_) => return self,
         };
         Self::Json(status, json::join(&fields, &json::encode(warnings).unwrap_or_default()))
     }
