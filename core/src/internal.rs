@@ -193,7 +193,6 @@ pub mod proxy_protocol {
 
 /// The contents of a node's opaque messages.
 pub mod server {
-    pub use crate::access::quotas::rates::RateReceipt;
     pub use crate::node::message::{
         CallId, EnforcedVersion, PendingCall, ToControlPlane, ToVerifier, ToWorker,
     };

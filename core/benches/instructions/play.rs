@@ -14,7 +14,7 @@ use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules};
 use pico_core::host::{Input, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
-use pico_core::internal::server::{RateReceipt, ToControlPlane, ToVerifier, ToWorker};
+use pico_core::internal::server::{ToControlPlane, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
 use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
@@ -247,10 +247,6 @@ impl Setup {
         while let Some(message) = self.nodes[at].queues.messages.pop_front() {
             if let Message::ControlPlane(ToControlPlane::UpstreamChanged(change)) = message {
                 self.spread(&change);
-            } else if let Message::ControlPlane(ToControlPlane::RateUsage(_, usage)) = message {
-                let receipts =
-                    ToWorker::RateReceipts(usage.iter().map(RateReceipt::local).collect());
-                self.nodes[at].queues.events.push_back(Input::Letter(Message::Worker(receipts)));
             } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = message {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);

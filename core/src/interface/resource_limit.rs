@@ -44,7 +44,7 @@ pub enum ResourceLimit {
     ApiQueue,
     /// The concurrent queries from other nodes.
     PeerQueries,
-    /// The time for which a request waits for the control plane.
+    /// The time for which a request waits for the control plane or the first worker.
     ControlPlaneWait,
     /// A quota or rate limit in the node's configuration.
     Quota(Quota),
@@ -100,7 +100,7 @@ impl ResourceLimit {
             Self::LoginQueue => "logins failed because too many wait for the provider",
             Self::ApiQueue => "too many concurrent API requests were sent",
             Self::PeerQueries => "queries from other nodes were refused",
-            Self::ControlPlaneWait => "requests timed out waiting for the node's control plane",
+            Self::ControlPlaneWait => "requests timed out waiting for another thread of the node",
             Self::Quota(_) | Self::Tenant(_) => "requests, connections or tunnels were refused",
         }
     }

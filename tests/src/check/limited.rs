@@ -12,6 +12,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::internal::forward::Report;
 use pico_core::log_event::{LogEvent, Request};
+use pico_core::node::Worker;
 use pico_core::quotas::Quota;
 
 /// Checks the services' records for excess, the clients' records for needless refusals, and the idle
@@ -202,7 +203,9 @@ fn check_reservations(run: &Run, node: &Instance, quota: Quota) -> Result<(), St
         run.world.conns(*worker).into_iter().filter_map(|conn| run.peer(*worker, conn))
     });
     let agents = peers.filter(|peer| peer.role == Role::Agent && quota != Quota::ClientConnections);
-    let (reserved, needed) = (control_plane.reserved(quota), agents.count());
+    let by_workers = node.workers().iter().map(|at| run.world.host::<Worker>(*at).reserved(quota));
+    let reserved = control_plane.reserved(quota) + by_workers.sum::<u32>();
+    let needed = agents.count();
     if reserved as usize > needed {
         return Err(format!("{reserved} units are reserved for {needed} connections"));
     }

@@ -64,7 +64,7 @@ impl TenantLimit {
     }
 }
 
-/// The reason why the control plane refuses a connection or tunnel.
+/// The reason why a node refuses a connection or tunnel.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LimitExceeded {
     /// Granting `claim` would exceed a quota of the node by `excess` units.

@@ -1,4 +1,4 @@
-//! The messages about quotas between the workers and the control plane.
+//! The messages about quotas between the threads of a node.
 
 use super::{Claim, LimitExceeded, RateKey};
 use crate::basics::id::{ConnId, WorkerId};
@@ -22,12 +22,12 @@ pub enum QuotaRequest {
     Release { worker: WorkerId, conn: ConnId },
 }
 
-/// A quota message from the control plane to a worker.
+/// A quota message from the control plane or the first worker to a worker.
 #[derive(Clone, Debug)]
 pub enum QuotaDecision {
     /// The workers together have exceeded these rate limits. Each duration is the time until the
     /// token bucket is full again.
     RatesExceeded(Arc<[(RateKey, Duration)]>),
-    /// The reply to [`QuotaRequest::Reserve`].
+    /// The reply to the reservation of a connection or tunnel.
     Reservation(ConnId, Result<(), LimitExceeded>),
 }

@@ -1,14 +1,15 @@
 //! Quotas and rate limits per address, token and endpoint, enforced per node (`spec/access.md`).
 //!
-//! The control plane counts concurrent resources such as tunnels (`Holdings`), and a worker asks it
-//! before granting another one. Requests are too frequent for that. Each worker applies rate limits
-//! locally (`Rates`), and synchronizes with the other workers once a client has used a significant
-//! part of its limit. A request waits only if its worker is too far ahead of that synchronization.
+//! One thread counts each concurrent resource (`Holdings`), and a worker asks it before granting
+//! another one: the first worker counts clients, and the control plane counts agents. Requests are
+//! too frequent for that. Each worker applies rate limits locally (`Rates`), and synchronizes with
+//! the other workers once a client has used a significant part of its limit. A request waits only if
+//! its worker is too far ahead of that synchronization.
 
 mod holdings;
 mod limit;
 mod message;
-pub(crate) mod rates;
+mod rates;
 
 pub(crate) use holdings::Holdings;
 pub(crate) use limit::{Limit, LimitExceeded, RateKey, TenantLimit};

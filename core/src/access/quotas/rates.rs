@@ -4,10 +4,10 @@
 //! it.
 //!
 //! Each worker has its own buckets for the requests that it handles, and reports significant usage
-//! to the control plane. The control plane sums the reports in its own buckets, and notifies all
-//! workers when the total exceeds the limit.
+//! to the first worker. That worker sums the reports in the node's buckets, and notifies all workers
+//! when the total exceeds the limit.
 //!
-//! The control plane also answers each report with a [`RateReceipt`]. Without receipts, all workers
+//! The first worker also answers each report with a [`RateReceipt`]. Without receipts, all workers
 //! together admit at most half a bucket, plus one request each. This bounds the excess regardless
 //! of message latency.
 
@@ -21,8 +21,8 @@ use crate::basics::token_bucket::TokenBucket;
 #[derive(Default, Debug)]
 pub(crate) struct Rates {
     buckets: BTreeMap<RateKey, Bucket>,
-    /// Token bucket updates that are waiting to be sent: from a worker to the control plane, or
-    /// from the control plane to the workers.
+    /// Token bucket updates that are waiting to be sent: from a worker to the node's buckets, or
+    /// from those to the workers.
     updates: Vec<(RateKey, Duration)>,
     /// When the token buckets were last scanned to remove those that had refilled completely.
     last_sweep: Option<Instant>,
@@ -79,7 +79,7 @@ pub(crate) enum Verdict {
     Deferred,
 }
 
-/// The control plane's confirmation that it has counted a worker's usage of a rate limit.
+/// The confirmation that the node's bucket has counted a worker's usage of a rate limit.
 #[derive(Clone, Debug)]
 pub struct RateReceipt {
     pub(crate) key: RateKey,
@@ -87,13 +87,6 @@ pub struct RateReceipt {
     reported_usage: Duration,
     /// The time until the node's token bucket has refilled completely.
     time_until_full: Duration,
-}
-
-impl RateReceipt {
-    /// Confirms usage without any information about the other workers.
-    pub fn local((key, spent): &(RateKey, Duration)) -> Self {
-        Self { key: key.clone(), reported_usage: *spent, time_until_full: Duration::ZERO }
-    }
 }
 
 impl Rates {
@@ -126,7 +119,7 @@ impl Rates {
             .is_some_and(|bucket| bucket.verdict(now, limit) == Verdict::Deferred)
     }
 
-    /// Adds a worker's reported usage to the control plane's token bucket, and queues an update for
+    /// Adds a worker's reported usage to the node's token bucket, and queues an update for
     /// the workers if the total exceeds the rate limit. To limit messages, an update is queued only
     /// after the usage has grown by an eighth of the bucket's capacity.
     pub(crate) fn add_reported_usage(
@@ -154,7 +147,7 @@ impl Rates {
         bucket.unconfirmed_usage = bucket.unconfirmed_usage.saturating_sub(receipt.reported_usage);
     }
 
-    /// Applies the node-wide usage from the control plane to a worker's token bucket. `filled` is
+    /// Applies the node-wide usage to a worker's token bucket. `filled` is
     /// the minimum time from now until the bucket has refilled completely.
     pub(crate) fn apply_update(&mut self, now: Instant, key: &RateKey, filled: Duration) {
         self.bucket(now, key).tokens.merge(now, filled);
@@ -193,7 +186,7 @@ impl Rates {
 }
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The maximum number of buckets in each worker and in the control plane.
+/// The maximum number of buckets in each worker, and of the node's buckets.
 const BUCKETS_MAX: usize = 16_384;
 
 #[cfg(test)]
@@ -230,7 +223,7 @@ mod tests {
     }
 
     /// Sends requests to random workers, faster than the limit allows. The workers exchange
-    /// messages with the control plane once per `interval` milliseconds.
+    /// messages once per `interval` milliseconds.
     #[test]
     fn rate_limit_across_workers_overshoots_by_at_most_half_a_second() {
         let limits = [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)];

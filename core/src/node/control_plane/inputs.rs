@@ -147,9 +147,6 @@ impl ControlPlane {
             ToControlPlane::Quota(request) => {
                 self.update_limiter(|limiter, cx| limiter.on_quota_request(cx, request));
             }
-            ToControlPlane::RateUsage(worker, usage) => {
-                self.update_limiter(|limiter, _| limiter.on_rate_usage(now, worker, usage));
-            }
         }
     }
 

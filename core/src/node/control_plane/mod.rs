@@ -12,7 +12,7 @@
 //! | `admin.rs` | Requests of the admin API, to the queries and to the other parts |
 //! | `changes.rs` | A change of access, to the write lock, the push and the confirmation |
 //!
-//! [`lifecycle`] orders the node's shutdown, and [`limits`] counts the limits that span all workers.
+//! [`lifecycle`] orders the node's shutdown, and [`limits`] counts the quotas of agents.
 //! [`routing`] distributes the signals from which each worker's router chooses its targets.
 
 // The methods of `ControlPlane`.
@@ -217,7 +217,7 @@ impl ControlPlane {
         self.lifecycle.is_serving() && !self.snapshot.registry.is_pending
     }
 
-    /// Returns the number of units of a quota that the node's connections have reserved.
+    /// Returns the number of units of a quota that the agents' connections have reserved.
     #[doc(hidden)]
     pub fn reserved(&self, quota: Quota) -> u32 {
         self.limiter.reserved(quota)

@@ -193,7 +193,6 @@ impl ControlPlane {
         while let Some(action) = self.limiter.poll() {
             match action {
                 limits::Action::Send(worker, message) => self.io.send_to_worker(worker, message),
-                limits::Action::Broadcast(message) => self.io.broadcast(&message),
                 limits::Action::SuspectOtherTunnels(endpoint, new) => {
                     self.update_routing(|routing, _| routing.suspect_other_tunnels(&endpoint, new));
                 }

@@ -15,7 +15,7 @@ use crate::access::auth::{Revocation, Token, TokenName};
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordResult;
 use crate::access::login::Identity;
-use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
+use crate::access::quotas::{Claim, QuotaDecision, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{ConnId, InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -199,11 +199,8 @@ pub enum ToControlPlane {
     History(Box<crate::cluster::history::Input>),
     /// The traffic that a worker has counted since its previous report.
     Traffic(crate::proxy::traffic::Batch),
-    /// A quota usage report or request.
+    /// Reserves or releases the quota of an agent's connection.
     Quota(QuotaRequest),
-    /// A worker's new usage of each rate limit, as the time that the token bucket needs to refill
-    /// it. The control plane responds with [`ToWorker::RateReceipts`].
-    RateUsage(WorkerId, Vec<(RateKey, Duration)>),
     /// A request to the admin API. The control plane responds with [`ToWorker::AdminResponse`].
     AdminRequest(Arc<Request>),
     /// The response to the [`ToWorker::Query`] with this ID.
@@ -347,7 +344,9 @@ pub enum ToWorker {
     PortChanged(Box<PortChange>, Result<(), String>),
     /// A quota decision or rate limit update.
     Quota(QuotaDecision),
-    /// The response to a [`ToControlPlane::RateUsage`].
+    /// To the first worker: what the clients of a worker have used of the node's limits.
+    ClientUsage(WorkerId, ClientUsage),
+    /// The response to a [`ClientUsage::Requests`].
     RateReceipts(Vec<RateReceipt>),
     /// The bandwidth of tenants that another worker has used.
     Bandwidth(Arc<BandwidthUsage>),
@@ -450,6 +449,17 @@ impl fmt::Debug for Message {
             Self::Driver(message) => message.fmt(f),
         }
     }
+}
+
+/// A change in the usage of the quotas and rate limits that apply to clients.
+#[derive(Clone, Debug)]
+pub enum ClientUsage {
+    /// A new connection, which waits for a [`QuotaDecision::Reservation`].
+    Connected(ConnId, Claim),
+    /// Such a connection has closed.
+    Disconnected(ConnId),
+    /// The new usage of each rate limit, as the time that the token bucket needs to refill it.
+    Requests(Vec<(RateKey, Duration)>),
 }
 
 /// The bandwidth that one worker has used, by tenant, as the time that a bucket needs to refill it.

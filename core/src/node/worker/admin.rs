@@ -3,6 +3,7 @@
 
 use super::Worker;
 use super::connections::Kind;
+use crate::access::quotas::Quota;
 use crate::basics::id::{ConnId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -59,6 +60,12 @@ impl Worker {
     fn calls_in_flight(&self, counts: impl Fn(Role) -> bool) -> u64 {
         let all = self.conns.iter().map(|(_, entry)| entry.connection());
         all.filter(|one| counts(one.role())).map(|one| to_u64(one.calls_in_flight())).sum()
+    }
+
+    /// Returns the number of units of a quota that this worker has reserved for the node's clients.
+    #[doc(hidden)]
+    pub fn reserved(&self, quota: Quota) -> u32 {
+        self.client_totals.reserved(quota)
     }
 
     /// Returns a snapshot of the worker's metrics.

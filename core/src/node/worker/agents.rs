@@ -95,7 +95,8 @@ impl Worker {
     /// Releases the quota of a retired tunnel, whose sessions would otherwise lock out its agent.
     pub(super) fn retire_tunnel(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
-        self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
+        let state = core::mem::take(&mut entry.quota_state);
+        self.release_quota(conn, state);
         self.tunnels.retire(conn);
     }
 }

@@ -23,7 +23,7 @@ use crate::routing::{Protocol, Target};
 /// Starting calls.
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
-    /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
+    /// against rate limits. The call can wait for the receipt of earlier requests.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<TokenName>) {
         if self.conns.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
             if self.limiter.take_provisional(pending.call.conn)
@@ -49,7 +49,7 @@ impl Worker {
         }
     }
 
-    /// Applies the control plane's receipts, and retries the requests that wait for them.
+    /// Applies the receipts of reported usage, and retries the requests that wait for them.
     pub(crate) fn handle_rate_receipts(&mut self, receipts: &[RateReceipt]) {
         for receipt in receipts {
             self.limiter.on_rate_receipt(self.io.now(), receipt);

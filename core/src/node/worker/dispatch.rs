@@ -4,19 +4,19 @@
 use super::Worker;
 use super::authorizer::{Authorizer, VerificationShare};
 use super::lifecycle::{Lifecycle, Step, Survey};
-use super::limiter::RateCheck;
+use super::limiter::{RateCheck, Totals};
 use super::reporter::Count;
 use crate::access::auth::Token;
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::quotas::{Owner, QuotaDecision};
-use crate::basics::id::ConnId;
+use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{self, Port};
 use crate::node::connections::check::Check;
 use crate::node::connections::connection::{Action, Role};
 use crate::node::connections::tunnel::agent::AgentConnection;
-use crate::node::message::{DriverRequest, ToControlPlane, ToWorker};
+use crate::node::message::{ClientUsage, DriverRequest, ToControlPlane, ToWorker};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::local_response;
 use crate::routing::{EndpointId, RouteKey};
@@ -185,7 +185,7 @@ impl Worker {
                     agent.send_access_report(*report, &self.io.snapshot.rules);
                 });
             }
-            ToWorker::Peers(peers) => self.update_peers(peers),
+            ToWorker::Peers(peers) => self.apply_change(|worker| worker.update_peers(peers)),
             ToWorker::NodeDistances(distances) => self.router.nodes_mut().set_distances(distances),
             ToWorker::SyncResponse { to, bytes } => {
                 self.reply(to, local_response::ok(b"application/octet-stream", &bytes));
@@ -229,21 +229,23 @@ impl Worker {
             ToWorker::HandshakeFailed(failure) => {
                 self.reporter.report_handshake_failure(&mut self.io, &failure);
             }
-            ToWorker::VerifyAgain => self.with_authorizer(Authorizer::reverify_all_tokens),
+            ToWorker::VerifyAgain => {
+                self.apply_change(|worker| worker.with_authorizer(Authorizer::reverify_all_tokens));
+            }
             ToWorker::SurveyCredentials => self.with_authorizer(Authorizer::survey_credentials),
-            ToWorker::Disconnect(endpoint) => {
-                self.conns.disconnect_agents(&self.io, |agent| agent.is_registered_for(&endpoint));
-            }
-            ToWorker::UpdateRevocations(update) => {
-                self.with_authorizer(|authorizer, cx| authorizer.update_revocations(cx, &update));
-            }
+            ToWorker::Disconnect(endpoint) => self.apply_change(|Self { conns, io, .. }| {
+                conns.disconnect_agents(io, |agent| agent.is_registered_for(&endpoint));
+            }),
+            ToWorker::UpdateRevocations(update) => self.apply_change(|worker| {
+                worker.with_authorizer(|authorizer, cx| authorizer.update_revocations(cx, &update));
+            }),
             ToWorker::PasswordChecked(result) => {
                 self.with_authorizer(|authorizer, cx| authorizer.on_password_checked(cx, result));
             }
             ToWorker::CodeRedeemed(id, result) => {
                 self.with_authorizer(|authorizer, cx| authorizer.on_code_redeemed(cx, id, *result));
             }
-            ToWorker::Snapshot(snapshot) => self.apply_snapshot(snapshot),
+            ToWorker::Snapshot(new) => self.apply_change(|worker| worker.apply_snapshot(new)),
             ToWorker::PortChanged(change, result) => {
                 self.public_ports.on_result(self.io.now(), &change, result.err());
                 self.report_ports();
@@ -254,8 +256,30 @@ impl Worker {
             ToWorker::Quota(QuotaDecision::RatesExceeded(rates)) => {
                 self.limiter.on_rates_exceeded(self.io.now(), &rates);
             }
+            ToWorker::ClientUsage(from, usage) => self.sum_client_usage(from, usage),
             ToWorker::RateReceipts(receipts) => self.handle_rate_receipts(&receipts),
             ToWorker::Bandwidth(usage) => self.shaper.on_report(self.io.now(), &usage),
+        }
+    }
+
+    /// Reports the usage of clients to the worker that sums it.
+    #[inline(never)]
+    pub(super) fn report_client_usage(&mut self, usage: ClientUsage) {
+        self.send_to_worker(Totals::WORKER, ToWorker::ClientUsage(self.io.id, usage));
+    }
+
+    fn sum_client_usage(&mut self, from: WorkerId, usage: ClientUsage) {
+        for (worker, message) in self.client_totals.add(&self.io, from, usage) {
+            self.send_to_worker(worker, message);
+        }
+    }
+
+    /// Sends a message to a worker. A message to this worker is handled at once.
+    fn send_to_worker(&mut self, worker: WorkerId, message: ToWorker) {
+        if worker == self.io.id {
+            self.receive(message);
+        } else {
+            self.io.actions.push_back(message.send(worker));
         }
     }
 

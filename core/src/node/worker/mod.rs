@@ -10,9 +10,11 @@
 //! | `Links` | which link to another node carries a call |
 //! | `Tunnels`, `Shortcuts` | the agents' tunnels, and those that bypass a node |
 //! | `Limiter` | quotas, rate limits, eviction and the memory budget |
+//! | `Totals` | in the first worker, the usage of all workers' clients |
 //! | `Shaper` | the bandwidth of tenants |
 //! | `UdpFlows` | which UDP flows give way at a limit |
 //! | `Authorizer`, `Rechecks` | tokens, passwords and logins; applying new rules to open calls |
+//! | `Backlog` | the work that a change has left for many tunnels |
 //! | `PublicPorts` | the listeners of public ports |
 //! | `Shedder` | which peers to move when rebalancing or overloaded |
 //! | `Reporter` | metrics, logs, traffic and the history of agents |
@@ -20,6 +22,7 @@
 
 // The parts.
 mod authorizer;
+mod backlog;
 mod connections;
 mod lifecycle;
 mod limiter;
@@ -62,15 +65,16 @@ use crate::interface::log_event::LogEvent;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::admin::OpenRequests;
 use crate::node::connections::connection::Role;
-use crate::node::message::{CallId, Message, ToWorker};
+use crate::node::message::{CallId, ClientUsage, Message, ToWorker};
 use crate::node::model::config::NodeConfig;
 use crate::proxy::call::UnsentBody;
 use crate::routing::{EndpointId, RouteKey};
 use authorizer::{Authorizer, Context};
+use backlog::Backlog;
 use connections::{Connections, Entry, Kind};
 use io::Io;
 use lifecycle::{Lifecycle, Survey};
-use limiter::Limiter;
+use limiter::{Limiter, Totals};
 use links::Links;
 use public_ports::PublicPorts;
 use rechecks::Rechecks;
@@ -99,10 +103,12 @@ pub struct Worker {
     tunnels: Tunnels,
     shortcuts: Shortcuts,
     limiter: Limiter,
+    client_totals: Totals,
     shaper: Shaper,
     udp_flows: UdpFlows,
     authorizer: Authorizer,
     rechecks: Rechecks,
+    backlog: Backlog,
     public_ports: PublicPorts,
     shedder: Shedder,
     reporter: Reporter,
@@ -139,10 +145,12 @@ impl Worker {
             tunnels: Tunnels::default(),
             shortcuts: Shortcuts::default(),
             limiter: Limiter::new(&io),
+            client_totals: Totals::default(),
             shaper: Shaper::new(config.workers),
             udp_flows: UdpFlows::default(),
             authorizer: Authorizer::new(&io.seed),
             rechecks: Rechecks::default(),
+            backlog: Backlog::default(),
             public_ports: PublicPorts::new(id, Arc::clone(&io.config)),
             shedder: Shedder::new(&io.seed),
             reporter: Reporter::default(),
@@ -157,13 +165,21 @@ impl Worker {
         }
     }
 
-    /// Serves the next connection that is scheduled for polling, or else the shaper. Returns
-    /// `false` if there was nothing to do.
+    /// Serves the next connection that is scheduled for polling, or else the shaper or the rate
+    /// limits. Returns `false` if there was nothing to do.
     fn step(&mut self) -> bool {
         let Some(conn) = self.conns.next_dirty(&self.io) else {
-            return self.pump_shaper();
+            return self.pump_shaper() || self.report_rate_usage();
         };
         self.poll_connection(conn);
+        true
+    }
+
+    /// Returns whether there was any usage. In the first worker, a report can resume requests.
+    #[inline]
+    fn report_rate_usage(&mut self) -> bool {
+        let Some(usage) = self.limiter.take_rate_usage() else { return false };
+        self.report_client_usage(ClientUsage::Requests(usage));
         true
     }
 
@@ -178,6 +194,7 @@ impl Worker {
             io: &mut self.io,
             conns: &mut self.conns,
             reporter: &mut self.reporter,
+            backlog: &mut self.backlog,
             is_ready: self.lifecycle.is_ready(),
         };
         act(&mut self.authorizer, &mut cx);
@@ -262,6 +279,9 @@ impl Machine for Worker {
         if self.rechecks.deadline().is_some() {
             self.recheck_calls();
         }
+        if self.backlog.deadline().is_some() {
+            self.run_backlog();
+        }
         self.public_ports.tick(now, &self.io.snapshot.registry);
         self.enforce_memory_budget();
         self.tick_router();
@@ -281,7 +301,6 @@ impl Machine for Worker {
         while self.io.actions.is_empty() && self.step() {}
         if self.io.actions.is_empty() {
             debug_assert!(!self.router.has_leaked_attempt(), "an attempt leaked");
-            self.limiter.report_rate_usage(&mut self.io);
             // A UDP flow never ends by itself, so the shutdown does not wait for it.
             let has_callers =
                 self.conns.caller_count() > self.udp_flows.len() || !self.unsent_bodies.is_empty();
@@ -302,6 +321,7 @@ impl Machine for Worker {
         next = earlier(next, self.shaper.deadline());
         next = earlier(next, self.authorizer.deadline());
         next = earlier(next, self.rechecks.deadline());
+        next = earlier(next, self.backlog.deadline());
         next = earlier(next, self.public_ports.deadline());
         next = earlier(next, self.reporter.deadline());
         next = earlier(next, self.lifecycle.deadline());

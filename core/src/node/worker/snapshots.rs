@@ -1,12 +1,40 @@
-//! Applies new snapshots.
+//! Applies new snapshots, and other changes that can concern all connections.
 
+use super::backlog::Task;
 use super::{Worker, tunnels};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
+use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::model::snapshot::Snapshot;
 use crate::routing::Routes;
 
 impl Worker {
+    /// Applies a change that can concern any number of tunnels, and polls those in batches.
+    pub(super) fn apply_change(&mut self, change: impl FnOnce(&mut Self)) {
+        let already_dirty = self.conns.dirty_tunnel_count();
+        change(self);
+        self.conns.postpone_agents(already_dirty, |conn| self.backlog.push(conn, Task::Poll));
+        self.run_backlog();
+    }
+
+    /// Performs the next batch of the tasks that changes have left, if it is due.
+    pub(super) fn run_backlog(&mut self) {
+        for (conn, task) in self.backlog.take_batch(self.io.now()) {
+            match task {
+                Task::Poll => self.conns.mark_dirty(conn),
+                Task::SendUrls => {
+                    let key = self.conns.agent(conn).and_then(AgentConnection::key_if_serving);
+                    if let Some(key) = key.cloned() {
+                        tunnels::send_urls(&self.io, &mut self.conns, conn, &key);
+                    }
+                }
+                Task::ReverifyToken => {
+                    self.with_authorizer(|authorizer, cx| authorizer.reverify_connection(cx, conn));
+                }
+            }
+        }
+    }
+
     /// Replaces the routing table. A connection receives it only with its next input.
     pub(super) fn apply_routes(&mut self, routes: Arc<Routes>) {
         self.io.routes = Arc::clone(&routes);
@@ -20,7 +48,9 @@ impl Worker {
         // Visiting every connection is expensive. The registry changes often, so a connection
         // receives a new one only with its next input.
         if !snapshot.is_equivalent_for_workers(&self.io.snapshot) {
-            self.conns.for_each(&self.io, |entry, _| entry.set_snapshot(&snapshot));
+            for entry in self.conns.values_mut() {
+                entry.set_snapshot(&snapshot);
+            }
         }
         let before = core::mem::replace(&mut self.io.snapshot, snapshot);
         if self.io.snapshot.is_cut_off && !before.is_cut_off {
@@ -31,8 +61,8 @@ impl Worker {
         }
         if before.registry.serial != self.io.snapshot.registry.serial {
             self.next_registry_sweep.get_or_insert(self.io.now() + SWEEP_DELAY);
-            for (endpoint, conn) in self.tunnels.with_changed_urls(&self.io, &before.registry) {
-                tunnels::send_urls(&self.io, &mut self.conns, conn, &endpoint);
+            for conn in self.tunnels.with_changed_urls(&self.io, &before.registry) {
+                self.backlog.push(conn, Task::SendUrls);
             }
             self.with_authorizer(|authorizer, cx| authorizer.withdraw_access(cx, &before.registry));
             self.public_ports.update(&before.registry, &self.io.snapshot.registry);
@@ -43,8 +73,8 @@ impl Worker {
         }
         self.reporter.forget_rules();
         if before.rules.hosts != self.io.snapshot.rules.hosts {
-            for (endpoint, conn) in self.tunnels.serving() {
-                tunnels::send_urls(&self.io, &mut self.conns, conn, endpoint);
+            for (_, conn) in self.tunnels.serving() {
+                self.backlog.push(conn, Task::SendUrls);
             }
         }
     }

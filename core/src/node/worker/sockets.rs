@@ -49,14 +49,18 @@ impl Worker {
         self.conns.insert(conn, kind);
         self.conns.update_role_counts(conn);
         self.sync_drain_step(conn);
+        let mut usage = None;
         if let Some(endpoint) = info.endpoint.filter(|_| info.is_udp) {
             self.router.on_flow_opened(self.io.now(), conn, (peer, info.local));
             self.admit_udp_flow(conn, peer.ip(), &endpoint);
         } else if let Some(entry) = self.conns.get_mut(conn) {
             let quota = &mut entry.quota_state;
-            self.limiter.reserve_connection(&mut self.io, conn, quota, port, peer.ip());
+            usage = self.limiter.reserve_connection(&mut self.io, conn, quota, port, peer.ip());
         }
         self.start_connection(conn);
+        if let Some(usage) = usage {
+            self.report_client_usage(usage);
+        }
     }
 
     pub(super) fn set_ready(&mut self, is_ready: bool) {
@@ -92,6 +96,13 @@ impl Worker {
                 self.reporter.count(Count::DroppedOverQuota(role));
                 self.remove_connection(conn);
             }
+        }
+    }
+
+    /// Releases the quota that a connection has reserved.
+    pub(super) fn release_quota(&mut self, conn: ConnId, state: QuotaState) {
+        if let Some(usage) = self.limiter.release_quota(&mut self.io, conn, state) {
+            self.report_client_usage(usage);
         }
     }
 
@@ -183,7 +194,7 @@ impl Worker {
         }
         self.authorizer.remove_connection(conn);
         self.limiter.end_admission(conn);
-        self.limiter.release_quota(&mut self.io, conn, &mut entry.quota_state);
+        self.release_quota(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
             self.links.remove(link.instance_id(), conn);
             self.links.release(conn);
@@ -246,7 +257,7 @@ impl Worker {
     /// Starts a new connection, unless it is waiting for its quota check.
     fn start_connection(&mut self, conn: ConnId) {
         if let Some(entry) = self.conns.get_mut(conn)
-            && entry.quota_state != QuotaState::Pending
+            && !entry.quota_state.is_pending
         {
             entry.refreshed_connection(&self.io).start(self.io.now());
         }

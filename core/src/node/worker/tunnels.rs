@@ -70,7 +70,7 @@ impl Tunnels {
     }
 
     /// Returns the tunnels whose public URLs can differ between two registries.
-    pub(super) fn with_changed_urls(&self, io: &Io, before: &Registry) -> Vec<(RouteKey, ConnId)> {
+    pub(super) fn with_changed_urls(&self, io: &Io, before: &Registry) -> Vec<ConnId> {
         let public = io.config.public_url.as_ref();
         let Registry { domains, domains_by_endpoint: hosts, ports, .. } = &*io.snapshot.registry;
         let assigned = hosts
@@ -88,8 +88,8 @@ impl Tunnels {
         let keys = keys.chain(of_ports.filter(|key| key.protocol != Protocol::Http));
         let mut tunnels = Vec::new();
         for key in keys.collect::<BTreeSet<_>>() {
-            let serving = self.serving.range((key.clone(), 0)..=(key.clone(), u64::MAX));
-            tunnels.extend(serving.map(|(_, conn)| (key.clone(), *conn)));
+            let serving = self.serving.range((key.clone(), 0)..=(key, u64::MAX));
+            tunnels.extend(serving.map(|(_, conn)| *conn));
         }
         tunnels
     }

@@ -13,7 +13,7 @@ use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::management::{CredentialCheck, CredentialError, Registry};
 use pico_core::internal::records::Kind;
-use pico_core::internal::server::ToControlPlane;
+use pico_core::internal::server::{ToControlPlane, ToWorker};
 use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
 use pico_core::routing::{PublicUrl, RouteChange, Target};
@@ -403,6 +403,39 @@ fn suspension_closes_all_tunnels_of_the_tenant_until_it_is_lifted() {
         assert!(history.contains("refused tenant_suspended"), "{history}");
         ok(rig, "PATCH /tenants/acme", r#"{"suspended": false}"#);
         assert_eq!(register(rig, "acme", "signed"), 101);
+    }
+}
+
+#[test]
+fn change_closes_many_tunnels_in_batches_and_they_carry_no_request_meanwhile() {
+    let changes: [fn(&mut Rig); 4] = [
+        |rig| drop(ok(rig, "PATCH /tenants/acme", r#"{"suspended": true}"#)),
+        |rig| drop(ok(rig, "DELETE /tenants/acme?confirm=true", "")),
+        |rig| drop(ok(rig, "POST /revocations?token=j", "")),
+        |rig| {
+            rig.grant = None;
+            rig.write_to(Address::Worker(WorkerId(1)), Message::Worker(ToWorker::VerifyAgain));
+        },
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let rig = &mut node(0, &[Port::Admin, Port::Upstream]);
+        let (token, _) = create(rig, "");
+        sign(rig, &["acme-*"], UNIX);
+        let token = if number < 2 { &token } else { "signed" };
+        let mut agents: Vec<_> =
+            (0..100).map(|at| online(rig, &format!("acme-{at}"), token)).collect();
+        change(rig);
+        let remaining = rig.node.routes().entries().count();
+        assert!((2..100).contains(&remaining), "{number}: {remaining}");
+
+        // The verifier decides the last change, which therefore takes effect later.
+        if number < 3 {
+            rig.ask(1, "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: acme-99\r\n\r\n");
+            agents[99].pump(rig);
+            assert!(agents[99].called.is_empty(), "{number}");
+        }
+        rig.pass(Duration::from_millis(1));
+        assert!(agents.iter_mut().all(|agent| !is_open(rig, agent)), "{number}");
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::node::kit::{Agent, At, Rig};
 use crate::node::management_kit::{managed, ok};
 use pico_core::host::{Address, Port};
+use pico_core::id::WorkerId;
 use pico_core::log_event::LogEvent;
 use pico_core::node::NodeConfig;
 use pico_core::quotas::{Quota, Quotas};
@@ -123,11 +124,11 @@ fn connections_far_beyond_the_quota_are_closed_without_a_response() {
 
 #[test]
 fn connection_is_not_read_until_its_quota_is_granted() {
-    let mut rig = Rig::with(1, bounded(&[(Quota::ClientConnections, 1)]));
-    rig.deaf.insert(1);
-    let client = rig.accept(0, Port::Proxy);
+    let mut rig = Rig::with(2, bounded(&[(Quota::ClientConnections, 1)]));
+    rig.deaf.insert(0);
+    let client = rig.accept(1, Port::Proxy);
     assert!(!rig.has_capacity(client));
-    let operator = rig.accept(0, Port::Admin);
+    let operator = rig.accept(1, Port::Admin);
     assert!(rig.has_capacity(operator));
     rig.lose(client);
 }
@@ -206,20 +207,20 @@ fn address_rate_limit_is_shared_between_workers() {
     assert!((8..=12).contains(&served), "{served}");
 }
 
-fn resume_control_plane(rig: &mut Rig) {
+fn resume_first_worker(rig: &mut Rig) {
     rig.deaf.clear();
     for message in std::mem::take(&mut rig.unheard) {
-        rig.write_to(Address::Node, message);
+        rig.write_to(Address::Worker(WorkerId(0)), message);
     }
 }
 
-/// Sends 30 requests to each worker while the control plane is stalled, and then lets the control
-/// plane continue. Returns the number of requests that passed the rate limits.
+/// Sends 30 requests to each worker while the first worker receives no messages, and then delivers
+/// those. Returns the number of requests that passed the rate limits.
 fn burst(rig: &mut Rig, request: &str) -> usize {
     let workers = rig.workers.len();
-    rig.deaf.insert(workers);
+    rig.deaf.insert(0);
     let clients: Vec<At> = (0..30 * workers).map(|at| rig.ask(at % workers, request)).collect();
-    resume_control_plane(rig);
+    resume_first_worker(rig);
     clients.into_iter().filter(|at| status(rig, *at) != 429).count()
 }
 
@@ -231,7 +232,7 @@ fn simultaneous_burst_at_all_workers_shares_one_bucket() {
         let admitted = burst(&mut rig, GET);
         assert!((20..=38).contains(&admitted), "{quota:?}: {admitted}");
         rig.pass(Duration::from_secs(1));
-        let later = rig.ask(0, GET);
+        let later = rig.ask(1, GET);
         assert_eq!(status(&mut rig, later), 502, "{quota:?}");
     }
 }
@@ -256,13 +257,13 @@ fn tenant_rate_limit_counts_a_deferred_request_once_and_spares_other_tenants() {
 fn request_that_is_aborted_while_it_waits_for_a_rate_limit_is_not_forwarded() {
     for quota in [Quota::AddressRequests, Quota::EndpointRequests] {
         let mut rig = Rig::with(2, bounded(&[(quota, 4)]));
-        let mut agent = Agent::online(&mut rig, 0, "a");
-        rig.deaf.insert(2);
-        let [_, aborted, _] = [(); 3].map(|()| rig.ask(0, GET));
+        let mut agent = Agent::online(&mut rig, 1, "a");
+        rig.deaf.insert(0);
+        let [_, aborted, _] = [(); 3].map(|()| rig.ask(1, GET));
         agent.pump(&mut rig);
         assert_eq!(agent.called.len(), 1, "{quota:?}");
         rig.lose(aborted);
-        resume_control_plane(&mut rig);
+        resume_first_worker(&mut rig);
         agent.pump(&mut rig);
         assert_eq!(agent.called.len(), 2, "{quota:?}");
     }
@@ -277,26 +278,26 @@ fn call_that_times_out_while_it_waits_for_a_rate_limit_is_not_counted() {
         bounded(&[(Quota::EndpointRequests, 4)])(config);
         config.limits = limits;
     });
-    rig.deaf.insert(2);
-    let clients = [(); 5].map(|()| rig.ask(0, GET));
+    rig.deaf.insert(0);
+    let clients = [(); 5].map(|()| rig.ask(1, GET));
     rig.pass(response_timeout);
     assert_eq!(clients.map(|at| status(&mut rig, at)), [504; 5]);
-    resume_control_plane(&mut rig);
-    let next = rig.ask(0, GET);
+    resume_first_worker(&mut rig);
+    let next = rig.ask(1, GET);
     assert_eq!(status(&mut rig, next), 502);
 }
 
 #[test]
 fn request_that_is_answered_while_it_waits_for_a_rate_limit_keeps_its_response() {
     let mut rig = Rig::with(2, bounded(&[(Quota::AddressRequests, 2)]));
-    rig.deaf.insert(2);
-    for worker in [1, 0] {
+    rig.deaf.insert(0);
+    for worker in [0, 1] {
         rig.ask(worker, GET);
     }
-    let client = rig.ask(0, &GET.replace("Host:", "Transfer-Encoding: chunked\r\nHost:"));
+    let client = rig.ask(1, &GET.replace("Host:", "Transfer-Encoding: chunked\r\nHost:"));
     rig.stall(client);
     rig.receive(client, b"not a chunk\r\n");
-    resume_control_plane(&mut rig);
+    resume_first_worker(&mut rig);
     rig.take(client, 10_000);
     assert_eq!((status(&mut rig, client), refused_by(&rig)), (400, vec![]));
 }
@@ -306,13 +307,13 @@ fn number_of_requests_that_wait_for_a_rate_limit_is_bounded() {
     // Each worker admits a quarter of the limit by itself.
     for (most, waiting) in [(8, 8), (5_000, 4_096)] {
         let mut rig = Rig::with(2, bounded(&[(Quota::AddressRequests, most)]));
-        rig.deaf.insert(2);
+        rig.deaf.insert(0);
         for _ in 0..most / 4 + waiting {
-            let client = rig.ask(0, GET);
+            let client = rig.ask(1, GET);
             rig.lose(client);
         }
         assert!(told(&rig).is_empty(), "{most}");
-        let client = rig.ask(0, GET);
+        let client = rig.ask(1, GET);
         assert_eq!(status(&mut rig, client), 429, "{most}");
     }
 }

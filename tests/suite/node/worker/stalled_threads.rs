@@ -1,5 +1,5 @@
-//! Nothing waits without a timeout while the control plane or the verifier is stalled
-//! (`spec/limits.md`).
+//! Nothing waits without a timeout while the control plane, the first worker or the verifier is
+//! stalled (`spec/limits.md`).
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -8,6 +8,7 @@ use crate::node::kit::{Agent, At, Rig};
 use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, ConnectionInfo, Port};
+use pico_core::id::WorkerId;
 use pico_core::quotas::{Quota, Quotas};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ const GET: &str =
 const REGISTER: &str = "GET /pico/v1/listener/a HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\n\
     connection: upgrade\r\nsec-websocket-version: 13\r\nauthorization: Bearer t\r\n\
     sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\nsec-websocket-protocol: pico.rpc.v1\r\n\r\n";
+const FIRST_WORKER: usize = 0;
 const CONTROL_PLANE: usize = 2;
 const VERIFIER: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,21 +70,21 @@ fn wait_for_a_rate_limit_times_out_and_the_late_receipt_admits_nothing() {
         (Quota::EndpointRequests, GET),
     ] {
         let mut rig = node(&[(quota, 20)], &[]);
-        let mut agent = Agent::online(&mut rig, 0, "a");
-        rig.deaf.insert(CONTROL_PLANE);
+        let mut agent = Agent::online(&mut rig, 1, "a");
+        rig.deaf.insert(FIRST_WORKER);
         for _ in 0..10 {
-            rig.ask(0, GET);
+            rig.ask(1, GET);
         }
-        let waiting = rig.ask(0, request);
+        let waiting = rig.ask(1, request);
         agent.pump(&mut rig);
         let admitted = agent.called.len();
         assert_refused_after(&mut rig, waiting, TIMEOUT, 503);
         assert_eq!(logged(&mut rig), ["control_plane_wait"]);
-        resume(&mut rig, Address::Node);
+        resume(&mut rig, Address::Worker(WorkerId(0)));
         agent.pump(&mut rig);
         assert_eq!(agent.called.len(), admitted);
         assert_eq!(rig.text(waiting), "");
-        rig.ask(0, GET);
+        rig.ask(1, GET);
         agent.pump(&mut rig);
         assert_eq!(agent.called.len(), admitted + 1);
     }
@@ -96,22 +98,40 @@ fn wait_for_a_quota_closes_the_connection_and_leaks_no_quota() {
         }
         let mut info = ConnectionInfo::default();
         info.endpoint = Some("db".parse().unwrap());
-        rig.accept_with(0, Port::Proxy, info)
+        rig.accept_with(1, Port::Proxy, info)
     };
-    for quota in [Quota::ClientConnections, Quota::EndpointTunnels] {
+    for (quota, index, thread) in [
+        (Quota::ClientConnections, FIRST_WORKER, Address::Worker(WorkerId(0))),
+        (Quota::EndpointTunnels, CONTROL_PLANE, Address::Node),
+    ] {
         let mut rig = node(&[(quota, 1)], &[]);
         let _database = Agent::online(&mut rig, 0, "db/tcp");
-        rig.deaf.insert(CONTROL_PLANE);
+        rig.deaf.insert(index);
         let waiting = connect(&mut rig, quota);
         rig.pass(TIMEOUT / 2);
         assert!(!rig.closed.contains(&waiting));
         rig.pass(TIMEOUT / 2);
         assert!(rig.closed.contains(&waiting));
-        resume(&mut rig, Address::Node);
+        resume(&mut rig, thread);
         let next = connect(&mut rig, quota);
         rig.pass(TIMEOUT);
         assert!(!rig.closed.contains(&next) && !rig.finished.contains(&next), "{quota:?}");
     }
+}
+
+#[test]
+fn clients_within_their_limits_do_not_wait_for_a_busy_control_plane() {
+    let limits = [Quota::ClientConnections, Quota::AddressRequests, Quota::EndpointRequests];
+    let mut rig = node(&limits.map(|quota| (quota, 20)), &[]);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    rig.deaf.insert(CONTROL_PLANE);
+    for number in 0..20 {
+        rig.ask(number % 2, GET);
+    }
+    let refused = rig.ask(1, GET);
+    agent.pump(&mut rig);
+    assert_eq!(agent.called.len(), 20);
+    assert!(rig.text(refused).starts_with("HTTP/1.1 429 "));
 }
 
 #[test]

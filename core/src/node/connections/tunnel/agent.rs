@@ -152,6 +152,11 @@ impl AgentConnection {
         self.registration.as_ref().filter(|_| is_idle).map(|one| &one.key)
     }
 
+    /// Returns the tunnel's routing key, if the tunnel accepts calls.
+    pub(in crate::node) fn key_if_serving(&self) -> Option<&RouteKey> {
+        self.registration.as_ref().filter(|one| one.is_serving).map(|one| &one.key)
+    }
+
     /// Returns whether the tunnel accepts calls.
     pub(in crate::node) fn is_serving(&self) -> bool {
         self.registration.as_ref().is_some_and(|one| one.is_serving)

@@ -1,14 +1,14 @@
-//! Enforces the limits that cover the whole node: sums the workers' request rates, reserves quota
-//! for connections and tunnels, and limits the tenants' requests to the API.
+//! Reserves quota for the agents' connections and tunnels, and limits the tenants' requests to the
+//! API.
 //!
-//! A new limit goes into this part if it counts across workers. A limit on tunnels is checked
-//! in `Limiter::claim`, or in `tenant_quotas.rs` if it belongs to a tenant.
+//! A new limit on tunnels is checked in `Limiter::claim`, or in `tenant_quotas.rs` if it belongs to
+//! a tenant.
 
 mod plain_names;
 mod tenant_quotas;
 
 use crate::access::quotas::{
-    Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest, RateKey, Rates,
+    Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest,
 };
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -33,7 +33,6 @@ pub(super) struct Limiter {
     tenants: Option<TenantQuotas>,
     plain_names: PlainNameUsers,
     pending: VecDeque<PendingClaim>,
-    rates: Rates,
     api_rates: TenantRateLimiter,
     config: Arc<NodeConfig>,
     actions: VecDeque<Action>,
@@ -52,7 +51,6 @@ pub(super) struct Context<'a> {
 #[derive(Debug)]
 pub(super) enum Action {
     Send(WorkerId, ToWorker),
-    Broadcast(ToWorker),
     /// Ping the endpoint's local tunnels, other than this one.
     SuspectOtherTunnels(RouteKey, Target),
 }
@@ -85,7 +83,6 @@ impl Limiter {
             tenants: None,
             plain_names: PlainNameUsers::default(),
             pending: VecDeque::new(),
-            rates: Rates::default(),
             api_rates: TenantRateLimiter::default(),
             config,
             actions: VecDeque::new(),
@@ -114,23 +111,6 @@ impl Limiter {
                 self.resolve_deferred(cx);
             }
         }
-    }
-
-    /// Adds a worker's usage of rate limits, notifies all workers of the exceeded limits, and
-    /// acknowledges the usage.
-    pub(super) fn on_rate_usage(
-        &mut self,
-        now: Instant,
-        worker: WorkerId,
-        usage: Vec<(RateKey, Duration)>,
-    ) {
-        let add = |(key, spent)| self.rates.add_reported_usage(now, key, spent);
-        let receipts = usage.into_iter().map(add).collect();
-        if let Some(exceeded) = self.rates.take_updates() {
-            let decision = QuotaDecision::RatesExceeded(exceeded.into());
-            self.actions.push_back(Action::Broadcast(ToWorker::Quota(decision)));
-        }
-        self.actions.push_back(Action::Send(worker, ToWorker::RateReceipts(receipts)));
     }
 
     /// Counts a request to the API. Returns the response if it exceeds its tenant's rate limit.

@@ -8,6 +8,7 @@ mod revocations;
 mod tenants;
 mod tokens;
 
+use super::backlog::{Backlog, Task};
 use super::connections::{Connections, Kind};
 use super::io::Io;
 use super::reporter::Reporter;
@@ -27,6 +28,7 @@ use crate::cluster::management::grants;
 use crate::interface::host::Port;
 use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::check::Decision;
+use crate::node::connections::tunnel::agent::AgentConnection;
 use crate::node::message::{DriverRequest, ToVerifier};
 use crate::node::model::access::Access;
 use future_dated::FutureDatedTokens;
@@ -59,6 +61,7 @@ pub(super) struct Context<'a> {
     pub(super) io: &'a mut Io,
     pub(super) conns: &'a mut Connections,
     pub(super) reporter: &'a mut Reporter,
+    pub(super) backlog: &'a mut Backlog,
     pub(super) is_ready: bool,
 }
 
@@ -212,12 +215,17 @@ impl Authorizer {
     pub(super) fn reverify_all_tokens(&mut self, cx: &mut Context<'_>) {
         self.tokens.clear_cache();
         for conn in cx.conns.ids().collect::<Vec<_>>() {
-            self.reverify_connection(cx, conn);
+            // A client must forget its results at once, whereas a tunnel only waits for a new one.
+            match cx.conns.agent(conn).map(AgentConnection::credentials) {
+                Some(Some(_)) => cx.backlog.push(conn, Task::ReverifyToken),
+                Some(None) => {}
+                None => self.reverify_connection(cx, conn),
+            }
         }
     }
 
     /// Verifies the tokens that a connection uses now, and makes it forget its earlier results.
-    fn reverify_connection(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+    pub(super) fn reverify_connection(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         let used = cx.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens_to_reverify());
         for presented in used.unwrap_or_default() {
             self.verify_token(cx, conn, presented, None);
@@ -276,8 +284,13 @@ mod tests {
         let mut authorizer = Authorizer::new(&io.seed);
         let mut table = Connections::new();
         let mut reporter = Reporter::default();
-        let mut cx =
-            Context { io: &mut io, conns: &mut table, reporter: &mut reporter, is_ready: true };
+        let mut cx = Context {
+            io: &mut io,
+            conns: &mut table,
+            reporter: &mut reporter,
+            backlog: &mut Backlog::default(),
+            is_ready: true,
+        };
         let presented = (Port::Proxy, Token::new(b"secret"));
         let [first, second, third] = conns();
 

@@ -61,18 +61,16 @@ pub(in crate::node::worker) struct Entry {
     pub(in crate::node::worker) last_io: Instant,
 }
 
-/// Whether a connection is exempt from quotas, waiting for its quota check, or counted by the
-/// control plane.
+/// The quotas that count a connection. An agent on the proxy port counts as a client too.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(in crate::node::worker) enum QuotaState {
-    /// No quota applies to the connection.
-    #[default]
-    Uncounted,
-    /// The node has not yet checked the per-address connection quota. The socket is not read until
-    /// it has.
-    Pending,
-    /// The node counts the connection, and must be notified when it closes.
-    Counted,
+pub(in crate::node::worker) struct QuotaState {
+    /// Whether the quota of the connection's address has yet to be checked. The socket is not read
+    /// until then.
+    pub(in crate::node::worker) is_pending: bool,
+    /// Whether the first worker must be notified when the connection closes.
+    pub(in crate::node::worker) counts_as_client: bool,
+    /// Whether the control plane must be notified when the connection closes.
+    pub(in crate::node::worker) counts_as_agent: bool,
 }
 
 impl Entry {
@@ -167,7 +165,7 @@ impl Entry {
 
     /// Returns the read capacity, which is 0 while the connection's quota check is pending.
     pub(in crate::node::worker) fn read_capacity(&self) -> usize {
-        if self.quota_state == QuotaState::Pending { 0 } else { self.connection().read_capacity() }
+        if self.quota_state.is_pending { 0 } else { self.connection().read_capacity() }
     }
 
     /// Reports changes of the connection's read and write interest to the driver.

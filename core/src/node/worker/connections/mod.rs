@@ -89,6 +89,20 @@ impl Connections {
         }
     }
 
+    /// Cancels the polling of the agents' connections after the first `kept` tunnels in the queue,
+    /// and passes each to `postpone`.
+    pub(super) fn postpone_agents(&mut self, kept: usize, mut postpone: impl FnMut(ConnId)) {
+        for conn in self.dirty_tunnels.split_off(kept.min(self.dirty_tunnels.len())) {
+            match self.entries.get_mut(conn) {
+                Some(entry) if matches!(entry.kind, Kind::Agent(_)) => {
+                    entry.is_dirty = false;
+                    postpone(conn);
+                }
+                Some(_) | None => self.dirty_tunnels.push_back(conn),
+            }
+        }
+    }
+
     /// Takes the next connection to poll. Clients precede tunnels.
     pub(super) fn next_dirty(&mut self, io: &Io) -> Option<ConnId> {
         let conn = self.dirty_clients.pop_front().or_else(|| self.dirty_tunnels.pop_front())?;
@@ -217,6 +231,11 @@ impl Connections {
     /// Returns the number of client and admin connections that are scheduled for polling.
     pub(super) fn dirty_client_count(&self) -> usize {
         self.dirty_clients.len()
+    }
+
+    /// Returns the number of agent and node connections that are scheduled for polling.
+    pub(super) fn dirty_tunnel_count(&self) -> usize {
+        self.dirty_tunnels.len()
     }
 
     /// Returns the number of connections that can start calls: clients, and links from other nodes.

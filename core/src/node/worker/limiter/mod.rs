@@ -2,8 +2,9 @@
 //! the memory budget.
 //!
 //! A new limit goes here. The limiter decides what must wait, be refused or give way, and the worker
-//! passes that decision to the connection. Limits that span all workers are counted by the control
-//! plane, so the limiter also times out what [`waits`] for the control plane.
+//! passes that decision to the connection. Limits that span all workers are counted by the first
+//! worker for clients ([`totals`]), and by the control plane for agents. The limiter therefore also
+//! times out what [`waits`] for another thread.
 
 mod eviction;
 mod rates;
@@ -11,9 +12,11 @@ mod sessions;
 mod spares;
 #[cfg(test)]
 mod tests;
+mod totals;
 mod waits;
 
 pub(super) use rates::{RateCheck, RateVerdict, Request};
+pub(super) use totals::Totals;
 pub(super) use waits::{DECISION_TIMEOUT, Wait};
 
 use super::connections::{Connections, QuotaState};
@@ -23,7 +26,7 @@ use super::router::Router;
 use super::shaper::Shaper;
 use super::udp_flows::UdpFlows;
 use crate::access::quotas::{
-    Claim, LimitExceeded, QuotaRequest, RateKey, RateReceipt, Rates, Verdict,
+    Claim, LimitExceeded, Quota, QuotaRequest, RateKey, RateReceipt, Rates, Verdict,
 };
 use crate::basics::id::ConnId;
 use crate::basics::memory::{BufferOwner, Ledger};
@@ -35,7 +38,7 @@ use crate::basics::varint::to_u64;
 use crate::interface::host::Port;
 use crate::node::connections::admit::{self, OVERFLOW_CONNECTIONS};
 use crate::node::connections::tunnel::agent::TunnelProfile;
-use crate::node::message::{CallId, ToControlPlane};
+use crate::node::message::{CallId, ClientUsage, ToControlPlane};
 use crate::routing::{EndpointId, RouteKey};
 use eviction::{EvictionCandidates, EvictionOrder};
 use rates::DeferredRequests;
@@ -109,10 +112,10 @@ impl Limiter {
     }
 }
 
-/// Quotas, and other answers of the control plane.
+/// Quotas, and other answers of other threads.
 impl Limiter {
-    /// Asks the control plane to check a new connection against the quota of its address, if one
-    /// applies. The connection is not read until the answer arrives.
+    /// Starts to check a new connection against the quota of its address, if one applies. The
+    /// connection is not read until the answer arrives. Returns the report for [`Totals`], if any.
     pub(super) fn reserve_connection(
         &mut self,
         io: &mut Io,
@@ -120,13 +123,17 @@ impl Limiter {
         state: &mut QuotaState,
         port: Port,
         peer: IpAddr,
-    ) {
-        if let Some(claim) =
-            io.config.proxies(&io.snapshot.listed_proxies).connection_claim(port, peer)
-        {
-            *state = QuotaState::Pending;
-            self.request_reservation(io, conn, vec![claim], None, None);
+    ) -> Option<ClientUsage> {
+        let claim = io.config.proxies(&io.snapshot.listed_proxies).connection_claim(port, peer)?;
+        state.is_pending = true;
+        if claim.quota == Quota::ClientConnections {
+            state.counts_as_client = true;
+            self.begin_wait(io.now(), Wait::Quota(conn));
+            return Some(ClientUsage::Connected(conn, claim));
         }
+        state.counts_as_agent = true;
+        self.request_reservation(io, conn, vec![claim], None, None);
+        None
     }
 
     /// Asks the control plane to reserve quota for a new tunnel for `route`.
@@ -139,11 +146,11 @@ impl Limiter {
         claims: Vec<Claim>,
         plain_name_user: Option<Arc<str>>,
     ) {
-        *state = QuotaState::Counted;
+        state.counts_as_agent = true;
         self.request_reservation(io, conn, claims, Some(route), plain_name_user);
     }
 
-    /// Handles the control plane's answer to a reservation.
+    /// Handles the answer to a reservation.
     pub(super) fn on_reservation(
         &mut self,
         conn: ConnId,
@@ -151,7 +158,7 @@ impl Limiter {
         result: &Result<(), LimitExceeded>,
     ) -> Reservation {
         self.finish_wait(Wait::Quota(conn));
-        if core::mem::replace(state, QuotaState::Counted) != QuotaState::Pending {
+        if !core::mem::take(&mut state.is_pending) {
             return Reservation::Tunnel;
         }
         if let Err(LimitExceeded::Node { excess, .. }) = result
@@ -162,13 +169,22 @@ impl Limiter {
         Reservation::Connection
     }
 
-    /// Releases the quota that a connection had reserved, if any.
-    pub(super) fn release_quota(&mut self, io: &mut Io, conn: ConnId, state: &mut QuotaState) {
-        if core::mem::take(state) != QuotaState::Uncounted {
-            self.finish_wait(Wait::Quota(conn));
+    /// Releases the quota that a connection had reserved. Returns the report for [`Totals`], if any.
+    pub(super) fn release_quota(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        state: QuotaState,
+    ) -> Option<ClientUsage> {
+        if state == QuotaState::default() {
+            return None;
+        }
+        self.finish_wait(Wait::Quota(conn));
+        if state.counts_as_agent {
             let request = QuotaRequest::Release { worker: io.id, conn };
             io.send_to_control_plane(ToControlPlane::Quota(request));
         }
+        state.counts_as_client.then_some(ClientUsage::Disconnected(conn))
     }
 
     fn request_reservation(
@@ -184,7 +200,7 @@ impl Limiter {
         io.send_to_control_plane(ToControlPlane::Quota(request));
     }
 
-    /// Starts the timeout of a wait for the control plane.
+    /// Starts the timeout of a wait for another thread.
     pub(super) fn begin_wait(&mut self, now: Instant, wait: Wait) {
         self.waits.schedule(wait, Some(now + wait.timeout()));
     }
@@ -224,7 +240,7 @@ impl Limiter {
         RateVerdict::Allowed(check.request)
     }
 
-    /// Applies a receipt of the control plane. Call [`Self::next_resumed`] for its key afterward.
+    /// Applies a receipt. Call [`Self::next_resumed`] for its key afterward.
     pub(super) fn on_rate_receipt(&mut self, now: Instant, receipt: &RateReceipt) {
         self.rates.apply_receipt(now, receipt);
     }
@@ -243,19 +259,17 @@ impl Limiter {
         None
     }
 
-    /// Applies the control plane's report that all workers together have exceeded these limits.
+    /// Applies the report that all workers together have exceeded these limits.
     pub(super) fn on_rates_exceeded(&mut self, now: Instant, rates: &[(RateKey, Duration)]) {
         for (key, filled) in rates {
             self.rates.apply_update(now, key, *filled);
         }
     }
 
-    /// Sends pending rate limit usage to the control plane.
+    /// Returns the usage of rate limits that must be reported to [`Totals`], if there is any.
     #[inline]
-    pub(super) fn report_rate_usage(&mut self, io: &mut Io) {
-        if let Some(usage) = self.rates.take_updates() {
-            io.send_to_control_plane(ToControlPlane::RateUsage(io.id, usage));
-        }
+    pub(super) fn take_rate_usage(&mut self) -> Option<Vec<(RateKey, Duration)>> {
+        self.rates.take_updates()
     }
 }
 

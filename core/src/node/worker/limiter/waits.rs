@@ -1,12 +1,12 @@
-//! Timeouts for the connections and requests that wait for the control plane.
+//! Timeouts for the connections and requests that wait for another thread.
 //!
-//! The control plane answers every message, but its thread can be stalled or far behind.
+//! The control plane and the first worker answer every message, but can be stalled or far behind.
 
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::node::message::CallId;
 
-/// What waits for which answer of the control plane.
+/// What waits for which answer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::node::worker) enum Wait {
     /// A new connection or tunnel waits for its quota.
