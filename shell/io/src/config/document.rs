@@ -68,8 +68,6 @@ impl<S> Keys<S> {
         let shown = path.display();
         let source =
             text::read_cached(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
-        yaml::check_limits(&source, yaml::VALUES_MAX)
-            .map_err(|(at, why)| format!("{shown}:{at}: {why}"))?;
         let mut messages: Vec<_> = yaml::find_invisible_chars(&source)
             .map(|(line, column, why)| {
                 ConfigError::from(why).at(format!("{shown}:{line}:{column}"))

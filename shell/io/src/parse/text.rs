@@ -1,5 +1,6 @@
 //! Reads text files in the encodings that editors commonly produce.
 
+use super::yaml;
 use crate::sys::draft;
 use crate::sys::file_watch::read_when_complete;
 use crate::sys::reload::{YAML_FILE_MAX, is_pipe_or_device, read_all, read_at_most, read_file};
@@ -31,11 +32,19 @@ pub(crate) fn read_rules(file: &Path) -> Result<String, String> {
     text.map_err(|why| format!("{}: {why}", file.display()))
 }
 
+/// Reads a configuration file, and checks its limits.
+pub(crate) fn read_config(file: &Path) -> Result<String, String> {
+    let text = read(file, YAML_FILE_MAX)?;
+    yaml::check_limits(&text, yaml::VALUES_MAX)
+        .map_err(|(position, why)| format!("line {}: {why}", position.line))?;
+    Ok(text)
+}
+
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
 /// be read only once. A starting process first waits for the file's writer.
 pub fn read_cached(file: &Path) -> SharedText {
     let mut files = lock(&READ_CACHE);
-    let load = || read_when_complete(file, || read(file, YAML_FILE_MAX)).map(Arc::new);
+    let load = || read_when_complete(file, || read_config(file)).map(Arc::new);
     files.entry(file.to_owned()).or_insert_with(load).clone()
 }
 

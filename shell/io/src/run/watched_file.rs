@@ -3,7 +3,7 @@
 use crate::log;
 use crate::parse::text;
 use crate::sys::file_watch::FileWatch;
-use crate::sys::reload::{YAML_FILE_MAX, is_pipe_or_device};
+use crate::sys::reload::is_pipe_or_device;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -55,7 +55,7 @@ fn read(path: &Path) -> Result<String, String> {
     if is_pipe_or_device(path) {
         return Err("not a regular file".into());
     }
-    text::read(path, YAML_FILE_MAX)
+    text::read_config(path)
 }
 
 /// Sets a function that receives the error of each attempt to load a changed configuration file, or
