@@ -83,14 +83,20 @@ fn is_similar(name: &str, id: &str) -> bool {
     if let Some(prefix) = name.strip_suffix("-*") {
         return id.split_once('-').is_some_and(|(tenant, _)| is_typo(prefix, tenant));
     }
+    // A rule is compared with thousands of IDs, so avoid searching each for its separator.
+    let tenant = id.strip_suffix(name).and_then(|start| start.strip_suffix('-'));
+    let has_domain = name.strip_prefix(id).is_some_and(|rest| rest.starts_with('.'));
     is_typo(name, id)
-        || id.split_once('-').is_some_and(|(_, rest)| rest == name)
-        || name.split_once('.').is_some_and(|(label, _)| label == id)
+        || tenant.is_some_and(|tenant| !tenant.contains('-'))
+        || has_domain && !id.contains('.')
 }
 
 /// Returns whether two names differ by one added, omitted, replaced or transposed character. Names
 /// that differ only in digits are usually different endpoints, such as `web1` and `web2`.
 fn is_typo(one: &str, other: &str) -> bool {
+    if one.len().abs_diff(other.len()) > 1 {
+        return false;
+    }
     let (mut one, mut other) = (one.as_bytes(), other.as_bytes());
     while let ([a, rest_a @ ..], [b, rest_b @ ..]) = (one, other)
         && a == b
