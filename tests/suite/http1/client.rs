@@ -85,6 +85,16 @@ fn request_body_that_contradicts_content_length_fails() {
 }
 
 #[test]
+fn read_capacity_for_a_body_follows_the_credit() {
+    let mut rig = asked("GET");
+    rig.feed("HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n");
+    assert_eq!(rig.machine.read_capacity(), 1);
+    rig.input(Input::Credit(100));
+    rig.feed("hello");
+    assert_eq!(rig.machine.read_capacity(), 95);
+}
+
+#[test]
 fn connection_is_reused_for_consecutive_requests() {
     let mut rig = reused();
     assert!(!rig.machine.is_idle());

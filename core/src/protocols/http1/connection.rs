@@ -387,7 +387,10 @@ impl<A: CommonAction> Connection<A> {
             ReadState::Idle | ReadState::UpgradePending | ReadState::Done => {
                 bound.saturating_sub(self.input.len())
             }
-            ReadState::Body(_) | ReadState::Raw if self.input.is_empty() => bound,
+            // Bytes beyond the credit have to wait here. Without credit, reading continues so that
+            // the end of the body or of the connection is noticed.
+            ReadState::Body(_) if self.input.is_empty() => self.credit.max(1),
+            ReadState::Raw if self.input.is_empty() => bound,
             ReadState::Discard => bound,
             ReadState::Body(_) | ReadState::Raw | ReadState::RawDone | ReadState::Closed => 0,
         }
