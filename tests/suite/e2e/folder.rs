@@ -16,6 +16,7 @@ pico_support::once!(
     pages_need_no_extension_and_missing_files_get_the_404_page,
     single_page_app_gets_its_index_for_pages_but_not_for_assets,
     a_stalled_download_blocks_nothing_and_a_truncated_file_fails,
+    paused_downloads_use_up_neither_descriptors_nor_threads,
     config_reload_adds_a_password_protected_folder,
     files_that_the_settings_name_are_neither_served_nor_listed,
     invalid_folder_path_or_option_is_an_error,
@@ -188,6 +189,31 @@ fn a_stalled_download_blocks_nothing_and_a_truncated_file_fails(on: &'static Run
     // The agent has read little of the file, so the rest cannot arrive.
     let copied = io::copy(&mut client.body(&head, "GET").take(1 << 28), &mut io::sink());
     assert!(copied.is_err(), "{copied:?}");
+}
+
+fn paused_downloads_use_up_neither_descriptors_nor_threads(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let folder = Folder::new();
+    let text = "0123456".repeat(100_000);
+    folder.write("text", &text);
+    File::create(folder.0.join("large")).unwrap().set_len(1 << 30).unwrap();
+    let mut command = on.command_with_descriptor_limit(64);
+    command.args(["agent", "http", "a"]).arg(&folder.0);
+    command.args(["--connect.url", &format!("http://{}", server.upstream)]);
+    let agent = deploy(&mut command);
+    let get = || server.client().call("GET", "/text", "a", "");
+    until("the folder", || get().status == 200);
+    let pause = |_| {
+        let mut client = server.client();
+        client.head("GET", "/large", "a", "");
+        assert_eq!(client.response_head().get("content-length"), Some("1073741824"));
+        client
+    };
+    let _paused: Vec<_> = (0..70).map(pause).collect();
+    assert!(get().body.iter().eq(text.as_bytes()));
+    if let Ok(threads) = fs::read_dir(format!("/proc/{}/task", agent.id())) {
+        assert!(threads.count() < 40);
+    }
 }
 
 fn config_reload_adds_a_password_protected_folder(on: &'static Runtime) {

@@ -40,7 +40,7 @@ use super::empty::CONFIG_SETTING;
 use super::layers::{BrokenLists, Layers, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::{ConfigErrors, ProfileInUse, Profiles, Refusal, Setting, Warning};
-use crate::driver::in_process::Dialer;
+use crate::driver::in_process::Service;
 use crate::driver::process;
 use crate::log::{Level, Logs};
 use crate::parse::address::{parse_service, split_url};
@@ -104,7 +104,7 @@ pub struct Agent {
     /// The listeners of the configuration file that have `access` keys of their own.
     restricted_in_file: Vec<ListenerOptions>,
     /// The services in this process, by their index.
-    pub(crate) dialers: Vec<Arc<Dialer>>,
+    pub(crate) services: Vec<Arc<dyn Service>>,
     /// The routes from the command line, until their listener is set.
     route_flags: Vec<UnvalidatedRoute>,
     /// HTTP Basic authentication users, keyed by file so that each file is read only once.
@@ -368,7 +368,7 @@ impl Default for Agent {
             given_http_keys: Vec::new(),
             public_ports: Vec::new(),
             restricted_in_file: Vec::new(),
-            dialers: Vec::new(),
+            services: Vec::new(),
             route_flags: Vec::new(),
             users: BTreeMap::new(),
             broken_lists: BrokenLists::Fail,

@@ -1,7 +1,7 @@
 //! One TCP connection, in-process connection or UDP flow of a driver, from connecting to closing.
 
 use super::disconnects::Disconnect;
-use super::in_process::DriverEnd;
+use super::in_process;
 use super::read_buffer::ReadBuffer;
 use super::ready::{ReadyQueue, Token};
 use super::sockets::scheduler::ScheduleState;
@@ -54,7 +54,7 @@ enum CloseMode {
 pub(crate) enum Socket<P: Platform> {
     Dialing(Pin<Box<dyn Future<Output = io::Result<P::Stream>>>>),
     Open(P::Stream),
-    Pipe(DriverEnd),
+    Pipe(Box<dyn in_process::Connection>),
     /// A flow of one of the driver's public UDP ports.
     UdpFlow(ConnId),
     UdpService(Box<ServiceSocket<P>>),
@@ -72,8 +72,9 @@ struct StreamIo<'a, S> {
 
 /// Adapts an in-process connection to [`wire::Socket`].
 struct PipeIo<'a> {
-    end: &'a DriverEnd,
+    end: &'a mut (dyn in_process::Connection + 'static),
     waker: &'a Waker,
+    capacity: usize,
     begins_request: bool,
 }
 
@@ -138,12 +139,17 @@ impl<P: Platform> Connection<P> {
             self.socket = Socket::Open(stream);
             return Ok(self.channel.connected());
         }
-        if let Socket::Pipe(end) = &self.socket {
+        if let Socket::Pipe(end) = &mut self.socket {
             if !self.channel.is_known() {
                 retry_interrupted(|| end.poll_connect(&mut Context::from_waker(&self.read_waker)))?;
                 return Ok(self.channel.connected());
             }
-            let io = PipeIo { end, waker: &self.read_waker, begins_request: false };
+            let io = PipeIo {
+                end: &mut **end,
+                waker: &self.read_waker,
+                capacity,
+                begins_request: false,
+            };
             return self.channel.read(&mut self.schedule_state.usage.meter(turn, io), capacity);
         }
         if let Socket::UdpFlow(conn) = self.socket {
@@ -189,10 +195,15 @@ impl<P: Platform> Connection<P> {
         (buffer, udp): (&mut ReadBuffer, &mut Udp<P>),
         begins_request: impl FnOnce() -> bool,
     ) -> Result<usize, Stop> {
-        if let Socket::Pipe(end) = &self.socket
+        if let Socket::Pipe(end) = &mut self.socket
             && self.channel.is_known()
         {
-            let io = PipeIo { end, waker: &self.write_waker, begins_request: begins_request() };
+            let io = PipeIo {
+                end: &mut **end,
+                waker: &self.write_waker,
+                capacity: 0,
+                begins_request: begins_request(),
+            };
             return self.channel.write(&mut self.schedule_state.usage.meter(turn, io), outbox);
         }
         if let Socket::UdpFlow(conn) = self.socket {
@@ -386,7 +397,9 @@ impl<S: Stream> stream::Socket for StreamIo<'_, S> {
 
 impl stream::Socket for PipeIo<'_> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
-        retry_interrupted(|| self.end.poll_read(&mut Context::from_waker(self.waker)))
+        retry_interrupted(|| {
+            self.end.poll_read(&mut Context::from_waker(self.waker), self.capacity)
+        })
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {

@@ -1,7 +1,7 @@
 //! Message passing between the state machines of a process, with one lock and one wakeup per batch.
 
 use super::connection_balancer::{BalancerHandle, ConnectionBalancer};
-use super::in_process::{Dialer, DriverEnd};
+use super::in_process::{Connection, DriverEnd, Service};
 use super::ready::{ReadyQueue, Token};
 use super::udp::UdpPort;
 use crate::sys::clock::Clock;
@@ -28,7 +28,7 @@ pub struct Mailboxes<L> {
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
     /// Receives the messages for each [`Recipient`] that has no mailbox.
     dispatch: Option<Arc<Callback<L>>>,
-    in_process_dialers: Arc<RwLock<Vec<Arc<Dialer>>>>,
+    services: Arc<RwLock<Vec<Arc<dyn Service>>>>,
 }
 
 struct Callback<L>(AssertUnwindSafe<Box<dyn Fn(L) + Send + Sync>>);
@@ -65,7 +65,7 @@ impl<L> Mailboxes<L> {
             slots: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
             dispatch: None,
-            in_process_dialers: Arc::default(),
+            services: Arc::default(),
         }
     }
 
@@ -76,23 +76,26 @@ impl<L> Mailboxes<L> {
     }
 
     /// Lets every driver that uses the returned handle dial these in-process services.
-    pub(crate) fn with_services(self, dialers: &[Arc<Dialer>]) -> Self {
-        Self { in_process_dialers: Arc::new(RwLock::new(dialers.into())), ..self }
+    pub(crate) fn with_services(self, services: &[Arc<dyn Service>]) -> Self {
+        Self { services: Arc::new(RwLock::new(services.into())), ..self }
     }
 
     /// Adds an in-process service to this handle and its clones. Returns its index, unless no index
     /// is left.
-    pub(crate) fn add_service(&self, dialer: Dialer) -> Option<u16> {
-        let mut dialers = self.in_process_dialers.write().unwrap_or_else(PoisonError::into_inner);
-        let index = u16::try_from(dialers.len()).ok()?;
-        dialers.push(Arc::new(dialer));
+    pub(crate) fn add_service(&self, service: Arc<dyn Service>) -> Option<u16> {
+        let mut services = self.services.write().unwrap_or_else(PoisonError::into_inner);
+        let index = u16::try_from(services.len()).ok()?;
+        services.push(service);
         Some(index)
     }
 
     /// Dials the in-process service at `index` on behalf of the client at `peer`.
-    pub(super) fn dial_in_process(&self, index: usize, peer: SocketAddr) -> DriverEnd {
-        let dialers = self.in_process_dialers.read().unwrap_or_else(PoisonError::into_inner);
-        dialers.get(index).map_or_else(|| DriverEnd::refused(peer), |dialer| dialer.dial(peer))
+    pub(super) fn dial_in_process(&self, index: usize, peer: SocketAddr) -> Box<dyn Connection> {
+        let services = self.services.read().unwrap_or_else(PoisonError::into_inner);
+        match services.get(index) {
+            Some(service) => Arc::clone(service).connect(peer),
+            None => Box::new(DriverEnd::refused(peer)),
+        }
     }
 
     /// Adds a connection balancer for workers that share their ports and may each hold
@@ -183,7 +186,7 @@ impl<L> Clone for Mailboxes<L> {
             slots: Arc::clone(&self.slots),
             balancer: self.balancer.clone(),
             dispatch: self.dispatch.clone(),
-            in_process_dialers: Arc::clone(&self.in_process_dialers),
+            services: Arc::clone(&self.services),
         }
     }
 }

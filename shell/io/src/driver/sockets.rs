@@ -263,7 +263,7 @@ impl<P: Platform, L> Sockets<P, L> {
         let conn = self.connections.ids.issue();
         let port = Port::Proxy;
         let channel = TransportFactory::plain().accept(port, peer);
-        self.connections.add(conn, Socket::Pipe(end), channel, &mut self.scheduler);
+        self.connections.add(conn, Socket::Pipe(Box::new(end)), channel, &mut self.scheduler);
         self.scheduler.push_input(Input::Accepted { conn, port, peer });
     }
 

@@ -1,94 +1,170 @@
-//! HTTP/1.1 on one connection from the agent, which has already validated each request.
+//! One connection from the agent. This code runs on the driver's thread, and never blocks.
 
-use super::Site;
-use super::response::{Body, Request, Response};
-use crate::driver::in_process::Stream;
-use http::StatusCode;
-use pico_core::head::Fields;
-use std::io::{
-    self, BufRead, BufReader, BufWriter, ErrorKind, Read as _, Seek as _, SeekFrom, Write,
-};
+use super::download::Download;
+use super::message::{self, Chunk, Framing};
+use super::pool::Task;
+use super::response::{Body, Response};
+use super::root::Root;
+use super::{Server, SharedRoot};
+use crate::driver::in_process;
+use crate::sys::platform::READ_MAX;
+use bytes::BytesMut;
+use std::io::{self, ErrorKind, IoSlice};
+use std::mem;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
-/// Answers requests from a folder until the agent closes the connection.
-pub(super) fn serve(site: &Site, stream: &Stream) -> io::Result<()> {
-    let mut reader = BufReader::new(stream);
-    while !reader.fill_buf()?.is_empty() {
-        let head = read_head(&mut reader)?;
-        let (response, is_last) = match parse(&head) {
-            Ok(request) => (Response::for_request(&request, site), has_body(&request.fields)),
-            Err(status) => (Response::from_status(status), true),
+/// Answers one request at a time. The agent does not pipeline requests.
+pub(super) struct Connection {
+    server: Arc<Server>,
+    state: State,
+    /// Whether the connection closes after the current response.
+    is_last: bool,
+    /// The driver's waker, while no request has arrived.
+    read_waker: Option<Waker>,
+}
+
+enum State {
+    /// The request head is incomplete.
+    Receiving(Vec<u8>),
+    Waiting(Task<SharedRoot, Outcome>),
+    /// The agent has yet to ask for the rest of a file.
+    Sending(Download),
+    Closed,
+}
+
+/// The result of a job.
+enum Outcome {
+    Chunk(Chunk),
+    /// A response that the threads for listings must encode.
+    Listing(Response, Framing),
+}
+
+impl Connection {
+    pub(super) const fn new(server: Arc<Server>) -> Self {
+        Self { server, state: State::Receiving(Vec::new()), is_last: false, read_waker: None }
+    }
+
+    fn start_request(&mut self, head: &[u8]) {
+        let (request, framing) = message::parse(head);
+        self.is_last = framing.is_last;
+        let server = Arc::clone(&self.server);
+        self.state = State::Waiting(self.server.files.submit(move |root: &SharedRoot| {
+            let root = root.get_or_init(|| Root::new(&server.site.path).ok());
+            let response = match request {
+                Ok(request) => Response::for_request(&request, &server.site, root.as_ref()),
+                Err(status) => Response::from_status(status),
+            };
+            if matches!(response.body, Body::Listing(_)) {
+                return Ok(Outcome::Listing(response, framing));
+            }
+            message::encode(response, framing).map(Outcome::Chunk)
+        }));
+        // The driver polls the task in its next turn, when it has written all of this turn's
+        // requests. They then form one batch.
+        self.wake_driver();
+    }
+
+    fn start_listing(&mut self, response: Response, framing: Framing) {
+        let encode = move |_: &SharedRoot| message::encode(response, framing).map(Outcome::Chunk);
+        self.state = State::Waiting(self.server.listings.submit(encode));
+    }
+
+    fn start_read(&mut self, mut download: Download, most: usize) {
+        self.state = State::Waiting(self.server.files.submit(move |_: &SharedRoot| {
+            let mut bytes = BytesMut::new();
+            download.read(&mut bytes, most)?;
+            Ok(Outcome::Chunk(Chunk { bytes, rest: Some(download) }))
+        }));
+    }
+
+    /// Moves on to what follows `chunk`, and returns the bytes for the driver.
+    fn deliver(&mut self, chunk: Chunk) -> BytesMut {
+        self.state = match chunk.rest {
+            Some(download) if !download.is_complete() => State::Sending(download),
+            _ if self.is_last => State::Closed,
+            _ => State::Receiving(Vec::new()),
         };
-        let mut writer = BufWriter::with_capacity(CHUNK_BYTES, stream);
-        write_head(&mut writer, &response, is_last)?;
-        if !head.starts_with(b"HEAD ") {
-            write_body(&mut writer, response.body)?;
-        }
-        writer.flush()?;
-        if is_last {
-            // Closing with unread input would reset the connection, and could lose the response.
-            stream.finish();
-            return io::copy(&mut reader, &mut io::sink()).map(drop);
-        }
+        chunk.bytes
     }
-    Ok(())
-}
 
-/// Reads a request head, or its start if it is too large.
-fn read_head(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
-    let mut head = Vec::new();
-    let mut reader = reader.take(HEAD_MAX_BYTES);
-    while !head.ends_with(b"\r\n\r\n") && reader.read_until(b'\n', &mut head)? > 0 {}
-    Ok(head)
-}
-
-fn parse(head: &[u8]) -> Result<Request, StatusCode> {
-    let mut headers = vec![httparse::EMPTY_HEADER; head.split(|byte| *byte == b'\n').count()];
-    let mut parsed = httparse::Request::new(&mut headers);
-    if parsed.parse(head).map_err(|_| StatusCode::BAD_REQUEST)?.is_partial() {
-        return Err(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
-    }
-    let mut fields = Fields::new();
-    for header in parsed.headers {
-        fields.push(header.name.as_bytes(), header.value);
-    }
-    let method = parsed.method.unwrap_or_default();
-    let target = parsed.path.unwrap_or_default();
-    Ok(Request { method: method.into(), target: target.into(), fields })
-}
-
-fn has_body(fields: &Fields) -> bool {
-    fields.get("transfer-encoding").is_some()
-        || fields.all("content-length").any(|length| length != b"0")
-}
-
-fn write_head(writer: &mut impl Write, response: &Response, is_last: bool) -> io::Result<()> {
-    write!(writer, "HTTP/1.1 {}\r\n{COMMON_HEADERS}", response.status)?;
-    for (name, value) in &response.headers {
-        write!(writer, "{name}: {value}\r\n")?;
-    }
-    match &response.body {
-        Body::None => {}
-        Body::Text(text) => write!(writer, "content-length: {}\r\n", text.len())?,
-        Body::File(_, range) => write!(writer, "content-length: {}\r\n", range.end - range.start)?,
-    }
-    writer.write_all(if is_last { b"connection: close\r\n\r\n" } else { b"\r\n" })
-}
-
-/// Writes a body, and blocks while the client is behind. Fails if a file has become shorter.
-fn write_body(writer: &mut impl Write, body: Body) -> io::Result<()> {
-    match body {
-        Body::None => Ok(()),
-        Body::Text(text) => writer.write_all(text.as_bytes()),
-        Body::File(mut file, range) => {
-            file.seek(SeekFrom::Start(range.start))?;
-            let mut rest = file.take(range.end - range.start);
-            io::copy(&mut rest, writer)?;
-            if rest.limit() == 0 { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
+    fn wake_driver(&mut self) {
+        if let Some(waker) = self.read_waker.take() {
+            waker.wake();
         }
     }
 }
 
-/// `no-cache` makes browsers revalidate, so that a changed file appears on the next visit.
-const COMMON_HEADERS: &str = "cache-control: no-cache\r\nx-content-type-options: nosniff\r\n";
-const CHUNK_BYTES: usize = 64 << 10;
-const HEAD_MAX_BYTES: u64 = 128 << 10;
+impl in_process::Connection for Connection {
+    fn poll_read(&mut self, cx: &mut Context<'_>, capacity: usize) -> Poll<io::Result<BytesMut>> {
+        loop {
+            match mem::replace(&mut self.state, State::Closed) {
+                State::Receiving(head) => {
+                    self.state = State::Receiving(head);
+                    self.read_waker = Some(cx.waker().clone());
+                    return Poll::Pending;
+                }
+                State::Waiting(task) => match task.poll(cx) {
+                    Poll::Pending => {
+                        self.state = State::Waiting(task);
+                        return Poll::Pending;
+                    }
+                    Poll::Ready(Ok(Outcome::Chunk(chunk))) => {
+                        return Poll::Ready(Ok(self.deliver(chunk)));
+                    }
+                    Poll::Ready(Ok(Outcome::Listing(response, framing))) => {
+                        self.start_listing(response, framing);
+                    }
+                    // A response that is cut short must not appear complete.
+                    Poll::Ready(Err(_)) => {
+                        return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+                    }
+                },
+                State::Sending(mut download) => {
+                    let wanted = capacity.saturating_add(READ_AHEAD_BYTES);
+                    if let Some(bytes) = download.read_cached(wanted.min(READ_MAX)) {
+                        let chunk = Chunk { bytes, rest: Some(download) };
+                        return Poll::Ready(Ok(self.deliver(chunk)));
+                    }
+                    self.start_read(download, wanted.min(BLOCKING_READ_MAX));
+                }
+                State::Closed => return Poll::Ready(Ok(BytesMut::new())),
+            }
+        }
+    }
+
+    fn poll_write(
+        &mut self,
+        _: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+        _: bool,
+    ) -> Poll<io::Result<usize>> {
+        // In the other states, the bytes belong to a request body, which is discarded.
+        if let State::Receiving(head) = &mut self.state {
+            for slice in slices {
+                head.extend_from_slice(&slice[..slice.len().min(HEAD_MAX_BYTES - head.len())]);
+            }
+            let end = head.windows(4).position(|bytes| bytes == b"\r\n\r\n").map(|at| at + 4);
+            if end.is_some() || head.len() == HEAD_MAX_BYTES {
+                let head = mem::take(head);
+                self.start_request(&head[..end.unwrap_or(HEAD_MAX_BYTES)]);
+            }
+        }
+        Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
+    }
+
+    fn finish(&mut self) {
+        self.is_last = true;
+        if let State::Receiving(_) = self.state {
+            self.state = State::Closed;
+            self.wake_driver();
+        }
+    }
+}
+
+const HEAD_MAX_BYTES: usize = 128 << 10;
+/// How much more is read than the agent can forward. The agent stops reading only when it holds
+/// such a remainder, so this saves a read. It is all the data that a paused download keeps.
+const READ_AHEAD_BYTES: usize = 512;
+/// The maximum size of a read on another thread, which is large to save wakeups.
+const BLOCKING_READ_MAX: usize = 4 * READ_MAX;

@@ -30,7 +30,7 @@ struct FileId(u128, u128);
 
 /// Identifies a file even after its deletion, when a new file can get the same ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Version {
+pub(super) struct Version {
     id: FileId,
     created: Option<SystemTime>,
 }
@@ -46,8 +46,8 @@ pub(crate) fn hide(path: &Path) {
 }
 
 impl HiddenFiles {
-    /// Returns what the hidden paths lead to now. Each request calls this, so it resolves the paths
-    /// again only if one of them leads to another file, or a directory has other entries.
+    /// Returns what the hidden paths lead to now. This is called very often, so it resolves the
+    /// paths again only if one of them leads to another file, or a directory has other entries.
     pub(crate) fn current() -> Arc<Self> {
         static CACHE: Mutex<Option<(Vec<Stamp>, Arc<HiddenFiles>)>> = Mutex::new(None);
         // Do not hold a lock while the disk is slow.
@@ -103,7 +103,7 @@ impl HiddenFiles {
 }
 
 impl Version {
-    fn of(metadata: &Metadata) -> Self {
+    pub(super) fn of(metadata: &Metadata) -> Self {
         // Without a creation time, a renamed file is recognized only if it has not changed.
         let created = metadata.created().or_else(|_| metadata.modified()).ok();
         Self { id: FileId::of(metadata), created }

@@ -8,44 +8,74 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
-/// Lists the entries that can be served: directories first, and then files, each by name.
-/// `prefix` is the path of the folder itself.
-pub(super) fn render(
-    root: &Root,
-    directory: &ServableEntry,
-    prefix: &str,
-    target: &Target,
-) -> io::Result<String> {
-    let mut entries = BTreeMap::new();
-    let mut omitted = 0_u64;
-    for entry in directory.path.read_dir()? {
-        let Ok(name) = entry?.file_name().into_string() else { continue };
-        let Ok(ServableEntry { metadata, .. }) = root.find_child(directory, &name) else {
-            continue;
-        };
-        entries.insert((metadata.is_file(), name), metadata.len());
-        if entries.len() > ENTRIES_MAX {
-            entries.pop_last();
-            omitted += 1;
+/// A directory whose page has yet to be rendered.
+pub(super) struct Listing {
+    root: Root,
+    directory: ServableEntry,
+    /// The path at which clients reach the directory.
+    path: String,
+    has_parent: bool,
+}
+
+/// The first entries of a directory.
+#[derive(Default)]
+struct Entries {
+    /// The size of each entry, by whether it is a file and by its name.
+    sizes: BTreeMap<(bool, String), u64>,
+    is_truncated: bool,
+}
+
+impl Listing {
+    /// `prefix` is the path of the folder itself.
+    pub(super) fn new(root: Root, directory: ServableEntry, prefix: &str, target: &Target) -> Self {
+        let path =
+            target.segments.iter().fold(format!("{prefix}/"), |path, name| path + name + "/");
+        Self { root, directory, path, has_parent: !target.segments.is_empty() }
+    }
+
+    /// Lists the entries that can be served: directories first, and then files, each by name.
+    pub(super) fn render(&self) -> io::Result<String> {
+        let entries = self.read_entries()?;
+        let title = format!("Index of {}", escape_html(&self.path));
+        let mut page = format!("{HTML_HEADER}<title>{title}</title>\n<h1>{title}</h1>\n<table>\n");
+        if self.has_parent {
+            page += "<tr><td><a href=\"../\">../</a><td>\n";
         }
+        for ((is_file, name), len) in entries.sizes {
+            let (slash, size) = if is_file { ("", format_size(len)) } else { ("/", String::new()) };
+            let link = percent_encode(&name);
+            let name = escape_html(&name);
+            let _ = writeln!(page, "<tr><td><a href=\"{link}{slash}\">{name}{slash}</a><td>{size}");
+        }
+        page += "</table>\n";
+        if entries.is_truncated {
+            let _ = writeln!(page, "<p>Only the first {ENTRIES_MAX} entries are listed.</p>");
+        }
+        Ok(page)
     }
-    let path = target.segments.iter().fold(format!("{prefix}/"), |path, name| path + name + "/");
-    let title = format!("Index of {}", escape_html(&path));
-    let mut page = format!("{HTML_HEADER}<title>{title}</title>\n<h1>{title}</h1>\n<table>\n");
-    if !target.segments.is_empty() {
-        page += "<tr><td><a href=\"../\">../</a><td>\n";
+
+    fn read_entries(&self) -> io::Result<Entries> {
+        let mut entries = Entries::default();
+        for entry in self.directory.path.read_dir()? {
+            let entry = entry?;
+            let Ok(name) = entry.file_name().into_string() else { continue };
+            // In a huge directory, most entries need no system call. A link may be a directory.
+            if entries.is_truncated
+                && let Some(((last_is_file, last_name), _)) = entries.sizes.last_key_value()
+                && let Ok(kind) = entry.file_type()
+                && (kind.is_file(), &name) > (*last_is_file, last_name)
+            {
+                continue;
+            }
+            let Ok(found) = self.root.find_listed(&self.directory, &name, &entry) else { continue };
+            entries.sizes.insert((found.metadata.is_file(), name), found.metadata.len());
+            if entries.sizes.len() > ENTRIES_MAX {
+                entries.sizes.pop_last();
+                entries.is_truncated = true;
+            }
+        }
+        Ok(entries)
     }
-    for ((is_file, name), len) in entries {
-        let (slash, size) = if is_file { ("", format_size(len)) } else { ("/", String::new()) };
-        let link = percent_encode(&name);
-        let name = escape_html(&name);
-        let _ = writeln!(page, "<tr><td><a href=\"{link}{slash}\">{name}{slash}</a><td>{size}");
-    }
-    page += "</table>\n";
-    if omitted > 0 {
-        let _ = writeln!(page, "<p>{omitted} more entries are not listed.</p>");
-    }
-    Ok(page)
 }
 
 /// The maximum number of entries in a listing, which bounds the memory for one request.

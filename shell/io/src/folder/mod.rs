@@ -1,27 +1,37 @@
 //! A read-only HTTP/1 server for a local folder (`spec/agent.md`).
 //!
 //! The server is an in-process service of the agent, so it has no port, and every request has passed
-//! the listener's access rule. Each connection has a thread, because file operations block.
+//! the listener's access rule. The driver calls each connection directly, and a file is read only
+//! as far as the client has flow-control credit. Whatever can block runs on a few threads of the
+//! folder, so that a slow disk delays neither heartbeats nor other services.
 
 pub mod conditions;
 mod connection;
+mod download;
 mod fallback;
 pub(crate) mod hidden;
 mod listing;
+mod message;
+mod pool;
 mod response;
 mod root;
 pub mod target;
+#[cfg(all(test, unix))]
+mod tests;
 #[cfg(windows)]
 mod windows;
 
-use crate::driver::in_process::Listener;
-use crate::sys::thread;
+use crate::driver::in_process::{self, Service};
+use connection::Connection;
 pub(crate) use hidden::hide;
 use pico_core::agent::PathPrefix;
-use std::io;
+use pool::Pool;
+use root::Root;
+use std::cell::OnceCell;
+use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::sync_channel;
 
 /// A folder and how it is served.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,31 +50,36 @@ impl Site {
     }
 }
 
-/// Serves a folder until the agent that dials `listener` has stopped.
-pub(crate) fn spawn(site: Site, listener: Listener) -> io::Result<()> {
-    let site = Arc::new(site);
-    // The channel is a semaphore, which holds one message for each free slot.
-    let (release, free) = sync_channel(CONNECTIONS_MAX);
-    while release.try_send(()).is_ok() {}
-    let accept = move || {
-        while let Some(stream) = free.recv().ok().and_then(|()| listener.accept_blocking()) {
-            let site = Arc::clone(&site);
-            let done = release.clone();
-            let serve = move || {
-                if connection::serve(&site, &stream).is_err() {
-                    // A response that is cut short must not appear complete.
-                    stream.reset();
-                }
-                let _ = done.send(());
-            };
-            // Without a thread, the stream is dropped and the agent reports a failed request.
-            if thread::spawn("pico-folder", serve).is_err() {
-                let _ = release.send(());
-            }
-        }
-    };
-    thread::spawn("pico-folder", accept).map(drop)
+/// Serves one folder.
+pub(crate) struct Server {
+    site: Site,
+    files: Arc<Pool<SharedRoot>>,
+    /// A large listing takes thousands of times as long as a file, and must not delay files.
+    listings: Arc<Pool<SharedRoot>>,
 }
 
-/// The maximum number of connections to one folder. Further connections wait to be accepted.
-const CONNECTIONS_MAX: usize = 512;
+/// The folder as one batch of requests sees it, or `None` if it is missing.
+type SharedRoot = OnceCell<Option<Root>>;
+
+impl Server {
+    pub(crate) fn new(site: Site) -> Self {
+        Self { site, files: Pool::new(FILE_THREADS_MAX), listings: Pool::new(LISTING_THREADS_MAX) }
+    }
+}
+
+impl Service for Server {
+    fn connect(self: Arc<Self>, _: SocketAddr) -> Box<dyn in_process::Connection> {
+        Box::new(Connection::new(self))
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Server").field(&self.site).finish()
+    }
+}
+
+/// The number of file operations that can wait for a slow disk at the same time.
+const FILE_THREADS_MAX: usize = 16;
+/// The number of listings that are rendered at the same time. Each takes up to several megabytes.
+const LISTING_THREADS_MAX: usize = 2;

@@ -1,14 +1,14 @@
 //! Chooses the response to a request for a folder.
 
 use super::conditions::{ResponseSelection, Validators, select_response};
-use super::root::{Root, ServableEntry};
+use super::listing::Listing;
+use super::root::{OpenFile, Root, ServableEntry};
 use super::target::Target;
-use super::{Site, fallback, listing};
+use super::{Site, fallback};
 use http::StatusCode;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use pico_core::head::Fields;
-use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
@@ -31,12 +31,14 @@ pub(super) enum Body {
     /// The response has neither content nor a length.
     None,
     Text(String),
-    File(File, Range<u64>),
+    File(OpenFile, Range<u64>),
+    /// A placeholder for the result of [`Response::for_listing`].
+    Listing(Box<Listing>),
 }
 
 impl Response {
-    /// Creates the response to `request` from a folder.
-    pub(super) fn for_request(request: &Request, site: &Site) -> Self {
+    /// Creates the response to `request` from a folder. `root` is `None` if the folder is missing.
+    pub(super) fn for_request(request: &Request, site: &Site, root: Option<&Root>) -> Self {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
             return Self::from_status(StatusCode::METHOD_NOT_ALLOWED)
                 .with_header("allow", "GET, HEAD");
@@ -46,19 +48,27 @@ impl Response {
             None => Target::parse(&request.target),
         };
         // With 404, crawlers and sync clients would conclude that the files were deleted.
-        let Ok(root) = Root::new(&site.path) else {
+        let Some(root) = root else {
             return Self::from_status(StatusCode::SERVICE_UNAVAILABLE);
         };
         let response = match target {
-            None => not_found(&root),
-            Some(target) => match look_up(request, site, &root, &target) {
+            None => not_found(root),
+            Some(target) => match look_up(request, site, root, &target) {
                 Err(error) if status_for_error(&error) == StatusCode::NOT_FOUND => {
-                    respond_missing(request, site, &root, &target)
+                    respond_missing(request, site, root, &target)
                 }
                 other => other,
             },
         };
         response.unwrap_or_else(|error| Self::from_status(status_for_error(&error)))
+    }
+
+    /// Reads a directory, which can take long, and creates the response that lists it.
+    pub(super) fn for_listing(listing: &Listing) -> Self {
+        match listing.render() {
+            Ok(page) => Self::text(StatusCode::OK, HTML_TYPE, page),
+            Err(error) => Self::from_status(status_for_error(&error)),
+        }
     }
 
     /// Creates a response whose body only repeats its status.
@@ -117,8 +127,8 @@ fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::
     if let Some(index) = index {
         return serve_file(request, root, &index?, INDEX_PAGE);
     }
-    let page = listing::render(root, &directory, site.prefix(), target)?;
-    Ok(Response::text(StatusCode::OK, HTML_TYPE, page))
+    let listing = Listing::new(root.clone(), directory, site.prefix(), target);
+    Ok(Response::new(StatusCode::OK, Body::Listing(Box::new(listing))))
 }
 
 /// Responds to a request for a visible path that does not exist.

@@ -1,19 +1,21 @@
 //! Access to the files below a folder, and to nothing else.
 
-use super::hidden::HiddenFiles;
+use super::hidden::{HiddenFiles, Version};
 use super::target::is_servable_name;
 #[cfg(windows)]
 use super::windows::{is_hidden, open_below};
 use std::ffi::OsStr;
-use std::fs::{File, Metadata};
+use std::fs::{DirEntry, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A folder, as one request sees it.
+/// A folder at one moment.
+#[derive(Clone)]
 pub(super) struct Root {
     /// The canonical path.
     path: PathBuf,
+    metadata: Metadata,
     hidden: Arc<HiddenFiles>,
 }
 
@@ -24,20 +26,34 @@ pub(super) struct ServableEntry {
     pub(super) metadata: Metadata,
 }
 
+/// A regular file that may be served.
+pub(super) struct OpenFile {
+    pub(super) file: File,
+    pub(super) location: Location,
+}
+
+/// Where an [`OpenFile`] was found.
+pub(super) struct Location {
+    root: PathBuf,
+    below: PathBuf,
+    version: Version,
+}
+
 impl Root {
-    /// Resolves the configured path. Each request does this, because a build or a deployment may
-    /// have replaced the folder. The root of the file system is never served.
+    /// Resolves the configured path. This must happen after a request has arrived, because a build
+    /// or a deployment may have replaced the folder. The root of the file system is never served.
     pub(super) fn new(path: &Path) -> io::Result<Self> {
         let path = path.canonicalize()?;
-        if path.parent().is_none() || !path.is_dir() {
+        let metadata = path.metadata()?;
+        if path.parent().is_none() || !metadata.is_dir() {
             return Err(ErrorKind::NotFound.into());
         }
-        Ok(Self { path, hidden: HiddenFiles::current() })
+        Ok(Self { path, metadata, hidden: HiddenFiles::current() })
     }
 
     /// Looks up the path that consists of `names`.
     pub(super) fn find(&self, names: &[String]) -> io::Result<ServableEntry> {
-        let top = ServableEntry { metadata: self.path.metadata()?, path: self.path.clone() };
+        let top = ServableEntry { metadata: self.metadata.clone(), path: self.path.clone() };
         names.iter().try_fold(top, |parent, name| self.find_child(&parent, name))
     }
 
@@ -48,8 +64,28 @@ impl Root {
         parent: &ServableEntry,
         name: &str,
     ) -> io::Result<ServableEntry> {
-        let mut path = parent.path.join(name);
-        let mut metadata = path.symlink_metadata()?;
+        let path = parent.path.join(name);
+        let metadata = path.symlink_metadata()?;
+        self.check_child(parent, name, path, metadata)
+    }
+
+    /// Like [`find_child`](Self::find_child), but saves the lookup of the directory.
+    pub(super) fn find_listed(
+        &self,
+        parent: &ServableEntry,
+        name: &str,
+        entry: &DirEntry,
+    ) -> io::Result<ServableEntry> {
+        self.check_child(parent, name, entry.path(), entry.metadata()?)
+    }
+
+    fn check_child(
+        &self,
+        parent: &ServableEntry,
+        name: &str,
+        mut path: PathBuf,
+        mut metadata: Metadata,
+    ) -> io::Result<ServableEntry> {
         // Windows has short names, such as `GIT~1` for `.git`.
         if metadata.is_symlink() || cfg!(windows) {
             // The error could reveal something about a path outside the folder.
@@ -84,14 +120,30 @@ impl Root {
     }
 
     /// Opens a regular file, and returns its current metadata.
-    pub(super) fn open(&self, found: &ServableEntry) -> io::Result<(File, Metadata)> {
+    pub(super) fn open(&self, found: &ServableEntry) -> io::Result<(OpenFile, Metadata)> {
         let below = found.path.strip_prefix(&self.path).map_err(|_| ErrorKind::NotFound)?;
         let file = open_below(&self.path, below)?;
         let metadata = file.metadata()?;
         if !metadata.is_file() || self.hidden.has_file(&metadata) {
             return Err(ErrorKind::NotFound.into());
         }
-        Ok((file, metadata))
+        let location = Location {
+            root: self.path.clone(),
+            below: below.to_owned(),
+            version: Version::of(&metadata),
+        };
+        Ok((OpenFile { file, location }, metadata))
+    }
+}
+
+impl Location {
+    /// Opens the file again. Fails if another file has taken its place.
+    pub(super) fn reopen(&self) -> io::Result<File> {
+        let file = open_below(&self.root, &self.below)?;
+        if Version::of(&file.metadata()?) != self.version {
+            return Err(ErrorKind::NotFound.into());
+        }
+        Ok(file)
     }
 }
 

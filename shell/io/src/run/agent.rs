@@ -106,7 +106,7 @@ impl Plan {
     ) -> Result<ExitReason, Failure> {
         self.require_udp_support::<P>()?;
         let drain = signals.then(|| self.drain());
-        let mailboxes = self.mailboxes.clone().with_services(&self.agent.dialers);
+        let mailboxes = self.mailboxes.clone().with_services(&self.agent.services);
         let mut workers = self.build_workers(mailboxes.clone())?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
         let exposed = Arc::new(ExposedPorts::new(&self.agent, self.clock));
@@ -149,7 +149,7 @@ impl Plan {
     /// [`Platform::block_on`]. The caller is responsible for new tokens.
     pub(crate) fn start<P: Platform>(self) -> Result<impl Future<Output = ()>, Failure> {
         let users = users_file::watch(&self.agent, self.mailboxes.clone())?;
-        let mailboxes = self.mailboxes.clone().with_services(&self.agent.dialers);
+        let mailboxes = self.mailboxes.clone().with_services(&self.agent.services);
         let (machine, driver_config) = self.build_workers(mailboxes)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, driver_config)?;
         let exposed = ExposedPorts::new(&self.agent, self.clock);

@@ -1,9 +1,9 @@
 //! Starts the servers for the folders that an agent's listeners and routes serve.
 
 use crate::config::Agent;
-use crate::driver::in_process::{self, Dialer};
+use crate::driver::in_process::Service;
 use crate::driver::mail::Mailboxes;
-use crate::folder::{self, Site};
+use crate::folder::{Server, Site};
 use pico_core::agent::Message;
 use std::io;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ impl Folders {
     /// Starts a server for each folder of an agent that is not running yet.
     pub(super) fn start(agent: &mut Agent) -> io::Result<Self> {
         let mut folders = Self::default();
-        let mut dialers = agent.dialers.clone();
-        folders.attach(agent, |dialer| {
-            dialers.push(Arc::new(dialer));
-            u16::try_from(dialers.len() - 1).ok()
+        let mut services = agent.services.clone();
+        folders.attach(agent, |server| {
+            services.push(server);
+            u16::try_from(services.len() - 1).ok()
         })?;
-        agent.dialers = dialers;
+        agent.services = services;
         Ok(folders)
     }
 
@@ -33,21 +33,20 @@ impl Folders {
         agent: &mut Agent,
         mailboxes: &Mailboxes<Message>,
     ) -> io::Result<()> {
-        self.attach(agent, |dialer| mailboxes.add_service(dialer))
+        self.attach(agent, |server| mailboxes.add_service(server))
     }
 
     fn attach(
         &mut self,
         agent: &mut Agent,
-        mut add_service: impl FnMut(Dialer) -> Option<u16>,
+        mut add_service: impl FnMut(Arc<dyn Service>) -> Option<u16>,
     ) -> io::Result<()> {
         agent.attach_folders(|site| {
             if let Some((_, index)) = self.0.iter().find(|(running, _)| running == site) {
                 return Ok(*index);
             }
-            let (dialer, acceptor) = in_process::service_pair();
-            folder::spawn(site.clone(), acceptor)?;
-            let index = add_service(dialer).ok_or_else(|| io::Error::other("too many folders"))?;
+            let server = Arc::new(Server::new(site.clone()));
+            let index = add_service(server).ok_or_else(|| io::Error::other("too many folders"))?;
             self.0.push((site.clone(), index));
             Ok(index)
         })

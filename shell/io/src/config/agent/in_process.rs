@@ -17,10 +17,10 @@ impl Agent {
     /// `name` is the name of the service in events.
     pub(crate) fn serve_in_process(&mut self, index: usize, name: &str) -> in_process::Listener {
         let (dialer, acceptor) = in_process::service_pair();
-        let number = self.dialers.len().try_into().expect("an agent has few in-process services");
+        let number = self.services.len().try_into().expect("an agent has few in-process services");
         self.options.listeners[index].in_process =
             Some(InProcess { index: number, name: name.to_owned() });
-        self.dialers.push(Arc::new(dialer));
+        self.services.push(Arc::new(dialer));
         acceptor
     }
 }

@@ -147,7 +147,7 @@ impl Agent {
         self.folders.clear();
         self.links = PrivateLinks::default();
         self.public_ports.clear();
-        self.dialers.clear();
+        self.services.clear();
     }
 
     /// Fails if the only listener would serve an endpoint of the configuration file without the

@@ -13,13 +13,52 @@ mod tests;
 pub use pipe::Stream;
 pub(crate) use pipe::{DriverEnd, OutputMonitor};
 
+use super::disconnects::Disconnect;
 use crate::sys::thread::lock;
+use bytes::BytesMut;
 use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::io::{self, IoSlice};
 use std::mem;
 use std::net::SocketAddr;
+use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
+
+/// A service that a driver can dial.
+pub(crate) trait Service: Debug + Send + Sync + RefUnwindSafe {
+    /// Starts a connection on behalf of the client at `peer`.
+    fn connect(self: Arc<Self>, peer: SocketAddr) -> Box<dyn Connection>;
+}
+
+/// What a driver uses in place of a socket. No method may block.
+pub(crate) trait Connection {
+    /// Waits until the service accepts or refuses the connection.
+    fn poll_connect(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    /// Reads the next chunk, which is empty at the end of the stream. The state machine has to
+    /// buffer whatever exceeds `capacity`.
+    fn poll_read(&mut self, cx: &mut Context<'_>, capacity: usize) -> Poll<io::Result<BytesMut>>;
+
+    /// Writes the start of `slices`. `begins_request` is set if they begin an HTTP/1 request.
+    fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+        begins_request: bool,
+    ) -> Poll<io::Result<usize>>;
+
+    /// Ends the output after the bytes written so far.
+    fn finish(&mut self);
+
+    /// Returns how the service has given up its end, if it has.
+    fn check_disconnect(&self) -> Option<Disconnect> {
+        None
+    }
+}
 
 /// Accepts a driver's connections to an in-process service. Dropping the listener refuses all
 /// connections that it has not accepted.
@@ -75,9 +114,8 @@ impl Listener {
     }
 }
 
-impl Dialer {
-    /// Starts a connection on behalf of the client at `peer`.
-    pub(crate) fn dial(&self, peer: SocketAddr) -> DriverEnd {
+impl Service for Dialer {
+    fn connect(self: Arc<Self>, peer: SocketAddr) -> Box<dyn Connection> {
         let (driver, stream) = pipe::new(peer);
         let mut backlog = lock(&self.0);
         while backlog.streams.pop_front_if(|oldest| oldest.is_driver_closed()).is_some() {}
@@ -87,7 +125,7 @@ impl Dialer {
         let acceptor = backlog.accept_waker.take();
         drop(backlog);
         acceptor.into_iter().for_each(Waker::wake);
-        driver
+        Box::new(driver)
     }
 }
 

@@ -3,7 +3,7 @@
 //! A write copies its bytes into a chunk, which the reader takes as it is. An idle pipe therefore
 //! holds no buffer, and the driver forwards a service's output without another copy.
 
-use super::{block_on, lock};
+use super::{Connection, block_on, lock};
 use crate::driver::disconnects::Disconnect;
 use crate::sys::platform::READ_MAX;
 use bytes::BytesMut;
@@ -218,8 +218,21 @@ impl DriverEnd {
         new(peer).0
     }
 
-    /// Waits until the service accepts or refuses the connection.
-    pub(crate) fn poll_connect(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Returns a function that checks whether the program has dropped or reset its end.
+    pub(crate) fn disconnect_checker(&self) -> impl Fn() -> bool + use<> {
+        let pipe = self.0.clone();
+        move || pipe.with_lock(|state| state.to_program.is_reader_closed)
+    }
+
+    /// Returns a function that records how much of the output awaits an acknowledgment.
+    pub(crate) fn progress_reporter(&self) -> impl Fn(usize) + use<> {
+        let pipe = self.0.clone();
+        move |count| pipe.with_lock(|state| state.unacknowledged = count)
+    }
+}
+
+impl Connection for DriverEnd {
+    fn poll_connect(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.with_lock(|state| {
             if state.accepted {
                 Poll::Ready(Ok(()))
@@ -232,12 +245,10 @@ impl DriverEnd {
         })
     }
 
-    /// Reads the next chunk, which is empty at the end of the stream.
-    ///
     /// If the service has ended the connection without looking at the latest request, withdraws
     /// that request and fails with `ConnectionRefused`. A socket cannot give this guarantee, which
     /// makes any request safe to retry when it races with the shutdown of a service.
-    pub(crate) fn poll_read(&self, cx: &mut Context<'_>) -> Poll<io::Result<BytesMut>> {
+    fn poll_read(&mut self, cx: &mut Context<'_>, _: usize) -> Poll<io::Result<BytesMut>> {
         self.0.with_lock(|state| {
             if state.is_request_unread && state.to_driver.len == 0 && state.to_driver.end.is_some()
             {
@@ -249,9 +260,8 @@ impl DriverEnd {
         })
     }
 
-    /// Writes the start of `slices`. `begins_request` is set if they begin an HTTP/1 request.
-    pub(crate) fn poll_write(
-        &self,
+    fn poll_write(
+        &mut self,
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
         begins_request: bool,
@@ -262,20 +272,7 @@ impl DriverEnd {
         })
     }
 
-    /// Returns a function that checks whether the program has dropped or reset its end.
-    pub(crate) fn disconnect_checker(&self) -> impl Fn() -> bool + use<> {
-        let pipe = self.0.clone();
-        move || pipe.with_lock(|state| state.to_program.is_reader_closed)
-    }
-
-    /// Returns a function that records how much of the output awaits an acknowledgment.
-    pub(crate) fn progress_reporter(&self) -> impl Fn(usize) + use<> {
-        let pipe = self.0.clone();
-        move |count| pipe.with_lock(|state| state.unacknowledged = count)
-    }
-
-    /// Returns how the program has given up its end, if it has.
-    pub(crate) fn check_disconnect(&self) -> Option<Disconnect> {
+    fn check_disconnect(&self) -> Option<Disconnect> {
         self.0.with_lock(|state| {
             Some(match state.to_driver.end.filter(|_| state.to_program.is_reader_closed)? {
                 End::Reset => Disconnect::Reset,
@@ -285,8 +282,7 @@ impl DriverEnd {
         })
     }
 
-    /// Ends the output after the bytes written so far.
-    pub(crate) fn finish(&self) {
+    fn finish(&mut self) {
         self.0.with_lock(|state| state.pending_wakers[0] = state.to_program.close(End::Finish));
     }
 }
