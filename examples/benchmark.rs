@@ -1,4 +1,4 @@
-//! The service that `tests/measure/embedded.py` measures, with an embedded tunnel or on a port.
+//! The service that `tests/measure/features` measures, with an embedded tunnel or on a port.
 //!
 //! ```text
 //! benchmark URL ENDPOINT

@@ -40,7 +40,7 @@ def cpu(pids: Iterable[int]) -> int:
     return sum(time.clock_gettime_ns((~pid << 3) | 2) for pid in pids)
 
 
-def memory(pid: int) -> int:
-    """Returns the resident memory of a process, in KiB."""
+def memory(pid: int, field: str = "VmRSS") -> int:
+    """Returns the resident memory of a process, or with `VmHWM` its peak, in KiB. It is 0 after the exit."""
     with open(f"/proc/{pid}/status") as file:
-        return next(int(line.split()[1]) for line in file if line.startswith("VmRSS"))
+        return next((int(line.split()[1]) for line in file if line.startswith(field)), 0)
