@@ -160,7 +160,7 @@ pub mod rules {
     pub use crate::access::endpoints::keys::{
         AccessMode, AgentKey, Effect, InvalidRule, KEYS, Key, RuleKeys,
     };
-    pub use crate::access::endpoints::networks::{NOBODY, NetworkSet};
+    pub use crate::access::endpoints::networks::{NOBODY, NetworkSet, is_allowlist};
     pub use crate::access::endpoints::public_paths::RestrictedPaths;
     pub use crate::access::endpoints::rule::Inheritance;
     pub use crate::access::endpoints::sanitize::{clean, clean_user};

@@ -175,7 +175,9 @@ impl Rule {
         let mut rule = endpoints::Rule::new(pattern, authentication);
         rule.methods = methods.filter_map(|method| method.parse().ok()).collect();
         rule.paths = paths.filter_map(PathPattern::parse).collect();
-        rule.networks = self.network.into_iter().map(Into::into).collect();
+        rule.networks = Vec::from_iter(
+            self.network.map(|network| endpoints::NetworkSet::new(vec![network.into()])),
+        );
         rule.passthrough = self.passthrough;
         rule
     }

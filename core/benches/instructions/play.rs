@@ -114,7 +114,7 @@ impl Scenario {
                     let pattern = EndpointPattern::parse(endpoint).expect("valid endpoint pattern");
                     let mut rule = Rule::new(pattern, Authentication::Public);
                     rule.methods = vec![Method::GET];
-                    rule.paths = vec![PathPattern::parse("/api/*").expect("valid path pattern")];
+                    rule.paths = PathPattern::parse("/api/*").into_iter().collect();
                     rule.networks = vec!["192.0.2.0/24".parse().expect("valid network")];
                     rule
                 };

@@ -402,7 +402,7 @@ fn expiry_closes_websockets_also_after_sleep() {
 fn link_is_exempt_from_paths_but_not_from_networks() {
     let mut options = private();
     let limits = options.listeners[0].rule.as_mut().unwrap();
-    limits.paths = vec![pico_core::endpoints::PathPattern::parse("/docs/*").unwrap()];
+    limits.paths = PathPattern::parse("/docs/*").into_iter().collect();
     limits.networks = vec!["192.0.2.0/24".parse().unwrap()];
     let mut site = Site::start(options);
     let (near, far) = ("x-pico-client: 192.0.2.1", "x-pico-client: 198.51.100.1");
@@ -638,7 +638,7 @@ fn request_log_names_the_key_that_has_refused() {
 
 fn with_public_hooks(mut options: Options) -> Options {
     let rule = options.listeners[0].rule.as_mut().unwrap();
-    rule.public_paths.extend(PathPattern::parse("/hooks/*"));
+    rule.public_paths = PathPattern::parse("/hooks/*").into_iter().collect();
     options
 }
 
@@ -669,7 +669,8 @@ fn public_path_needs_no_credentials_and_passes_none_to_the_service() {
 fn reload_closes_a_websocket_whose_path_is_no_longer_public() {
     let public = |entry| {
         let mut options = allowing(&[entry]);
-        options.listeners[0].rule.as_mut().unwrap().public_paths.extend(PathPattern::parse("/"));
+        options.listeners[0].rule.as_mut().unwrap().public_paths =
+            PathPattern::parse("/").into_iter().collect();
         options
     };
     let mut site = Site::start(public("user:1"));

@@ -42,7 +42,7 @@ fn online(options: Options) -> (Rig, Node) {
 
 fn allowing(path: &str, mut listener: ListenerOptions) -> ListenerOptions {
     listener.rule = Some(public_rule(listener.endpoint.as_str(), |rule| {
-        rule.paths = vec![PathPattern::parse(path).unwrap()];
+        rule.paths = PathPattern::parse(path).into_iter().collect();
     }));
     listener
 }

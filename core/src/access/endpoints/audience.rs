@@ -1,10 +1,10 @@
 //! Who can reach one public address, as a list of conditions that a client must meet
 //! (`spec/management.md`).
 
-use super::networks::{NOBODY, NetworkSet};
+use super::networks::{Differences, NetworkSet, is_allowlist};
 use super::protected_paths::ProtectedPaths;
 use super::summary::describe_audience;
-use super::{PathPattern, Rule, Users, paths};
+use super::{PathPattern, PathSet, Rule, Users};
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
@@ -53,10 +53,10 @@ pub(crate) enum Requirement<'a> {
     AgentCredentials(&'a str),
     /// The allowlist of this endpoint's agents.
     AgentNetworks(&'a str),
-    Networks(&'a [IpNet]),
+    Networks(&'a [NetworkSet]),
     Denylist(&'a NetworkSet),
     Methods(&'a [Method]),
-    Paths(&'a [PathPattern]),
+    Paths(&'a PathSet),
 }
 
 /// The HTTP requests to which a condition applies. The default is all.
@@ -66,7 +66,7 @@ pub(crate) struct Scope<'a> {
     pub(crate) only: Option<&'a ProtectedPaths>,
     /// The paths that need the credentials of another rule instead.
     pub(crate) outside: Vec<&'a ProtectedPaths>,
-    pub(crate) public_paths: &'a [PathPattern],
+    pub(crate) public_paths: &'a PathSet,
     pub(crate) exempts_preflights: bool,
 }
 
@@ -84,8 +84,7 @@ pub(crate) enum Source<'a> {
 #[derive(Default, Debug)]
 pub(crate) struct Comparer {
     has_no_new_users: BTreeMap<[usize; 2], bool>,
-    /// The networks of the first list in the key that none of the other lists covers.
-    unbanned: BTreeMap<Vec<usize>, Arc<[IpNet]>>,
+    networks: Differences,
 }
 
 impl<'a> Audience<'a> {
@@ -113,7 +112,7 @@ impl<'a> Audience<'a> {
         self.conditions.retain_mut(|condition| {
             if let Requirement::Paths(allowed) = condition.requirement {
                 condition.requirement = Requirement::Impossible("the path is not allowed");
-                return !paths::any_matches(allowed, head);
+                return !allowed.matches(head);
             }
             let applies = condition.scope.includes(head);
             let exempts_preflights = condition.scope.exempts_preflights;
@@ -142,7 +141,7 @@ impl<'a> Audience<'a> {
         let head = path.sample_request();
         self.conditions.iter().find(|condition| {
             if let Requirement::Paths(allowed) = condition.requirement {
-                return !paths::any_matches(allowed, &head);
+                return !allowed.matches(&head);
             }
             condition.is_gate() && condition.scope.includes(&head)
         })
@@ -157,9 +156,9 @@ impl<'a> Audience<'a> {
         // Patterns are nested or disjoint, so a path that several lists share is in one of them.
         let listed = self.conditions.iter().flat_map(|condition| {
             if let Requirement::Paths(allowed) = condition.requirement {
-                allowed
+                allowed.iter()
             } else {
-                condition.scope.public_paths
+                condition.scope.public_paths.iter()
             }
         });
         let unlisted = PathPattern::parse("/*");
@@ -286,7 +285,7 @@ impl Scope<'_> {
     fn includes(&self, head: &RequestHead) -> bool {
         self.only.is_none_or(|only| !only.excludes(head))
             && self.outside.iter().all(|other| other.excludes(head))
-            && !paths::any_matches(self.public_paths, head)
+            && !self.public_paths.matches(head)
     }
 
     /// Returns whether this scope certainly includes every request of `other`.
@@ -294,7 +293,7 @@ impl Scope<'_> {
         let is_outside = |paths| other.outside.iter().any(|wider| wider.covers(paths));
         self.only.is_none_or(|own| other.only.is_some_and(|only| own.covers(only)))
             && self.outside.iter().copied().all(is_outside)
-            && paths::all_covered(self.public_paths, other.public_paths)
+            && other.public_paths.covers(self.public_paths)
             && (other.exempts_preflights || !self.exempts_preflights)
     }
 }
@@ -325,25 +324,7 @@ impl Comparer {
     }
 
     fn unbanned_in(&mut self, old: &NetworkSet, new: &Audience<'_>, limit: usize) -> Vec<IpNet> {
-        let mut sets: Vec<_> = new.denylists().collect();
-        if sets.iter().any(|set| set.allocation_id() == old.allocation_id()) {
-            return Vec::new();
-        }
-        sets.sort_by_key(|set| core::cmp::Reverse(set.networks().len()));
-        let mut key = vec![old.allocation_id()];
-        let mut remaining: Option<Arc<[IpNet]>> = None;
-        for set in sets.iter().take_while(|set| set.networks().len() >= LONG_LIST) {
-            key.push(set.allocation_id());
-            let networks = remaining.as_deref().unwrap_or(old.networks()).iter().copied();
-            let uncovered =
-                networks.filter(|network| !NetworkSet::together_cover(&[set], *network));
-            remaining = Some(Arc::clone(
-                self.unbanned.entry(key.clone()).or_insert_with(|| uncovered.collect()),
-            ));
-        }
-        let candidates = remaining.as_deref().unwrap_or(old.networks());
-        let is_unbanned = |network: &IpNet| !NetworkSet::together_cover(&sets, *network);
-        candidates.iter().copied().filter(is_unbanned).take(limit).collect()
+        self.networks.uncovered(old, new.denylists().collect(), limit)
     }
 
     fn is_implied(&mut self, old: &Condition<'_>, new: &Audience<'_>) -> bool {
@@ -378,25 +359,15 @@ impl Comparer {
             | (Private(new) | Colleagues(new), Colleagues(old))
             | (AgentCredentials(new), AgentCredentials(old))
             | (AgentNetworks(new), AgentNetworks(old)) => new == old,
-            (Networks(new), Networks(old)) if new == old || new == [NOBODY] => true,
-            (Networks(new), Networks(old)) => {
-                let old = NetworkSet::new(old.iter().map(IpNet::trunc).collect());
-                new.iter().all(|network| NetworkSet::together_cover(&[&old], *network))
-            }
+            (Networks(new), Networks(old)) => new
+                .iter()
+                .all(|set| self.networks.uncovered(set, old.iter().collect(), 1).is_empty()),
             (Methods(new), Methods(old)) => new.iter().all(|method| old.contains(method)),
-            (Paths(new), Paths(old)) => paths::all_covered(new, old),
+            (Paths(new), Paths(old)) => old.covers(new),
             _ => false,
         }
     }
 }
-
-/// Returns whether a list of allowed networks restricts clients, as `0.0.0.0/0` does not.
-pub(crate) fn is_allowlist(networks: &[IpNet]) -> bool {
-    !networks.is_empty() && networks.iter().all(|network| network.prefix_len() > 0)
-}
-
-/// The length from which the comparison with a denylist is remembered.
-const LONG_LIST: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -404,7 +375,7 @@ mod tests {
 
     #[test]
     fn refusal_with_public_paths_is_summarized_as_neither_open_nor_closed() {
-        let public_paths = [PathPattern::parse("/hook").unwrap()];
+        let public_paths = PathSet::from_iter(PathPattern::parse("/hook"));
         let source = Source::Other("test");
         for requirement in [Requirement::Impossible("no users"), Requirement::Undeclared] {
             let scope = Scope { public_paths: &public_paths, ..Scope::default() };

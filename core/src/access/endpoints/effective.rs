@@ -2,7 +2,7 @@
 
 use super::audience::{Audience, Condition, Requirement, Scope, Source};
 use super::forwarded::ForwardedAddresses;
-use super::networks::{NOBODY, NetworkSet};
+use super::networks::{NetworkSet, admit_any_address};
 use super::rule::Inheritance;
 use super::{Authentication, EndpointPattern, Rule, RuleRejection};
 use crate::access::login::AllowList;
@@ -10,7 +10,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use http::Method;
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 /// The rules that apply to an endpoint. A client must pass the lists of all of them, and present
 /// the credentials of one.
@@ -433,7 +432,7 @@ impl<'a> EffectiveRule<'a> {
         let wider = layers.find(|layer| layer.states_access() || layer.rule.has_exemptions())?.rule;
         if rule.states_access() || !rule.has_exemptions() {
             None
-        } else if !super::paths::all_covered(&wider.public_paths, &rule.public_paths) {
+        } else if !rule.public_paths.covers(&wider.public_paths) {
             Some((wider, "public-paths"))
         } else {
             (wider.cors_preflight && !rule.cors_preflight).then_some((wider, "cors-preflight"))
@@ -448,17 +447,10 @@ impl<'a> EffectiveRule<'a> {
     }
 
     fn allows_any_address(&self) -> bool {
-        let lists = || self.allowlist_layers().map(|layer| &layer.rule.networks);
+        let allowed = self.allowlist_layers().map(|layer| layer.rule.networks.as_slice());
+        let allowed: Vec<_> = allowed.filter(|sets| !sets.is_empty()).collect();
         let denied: Vec<_> = self.layers().flat_map(|layer| &layer.rule.deny_networks).collect();
-        let everything = [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())];
-        // Networks are nested or disjoint, so an intersection consists of listed networks.
-        lists().flatten().copied().chain(everything).any(|network| {
-            network != NOBODY
-                && !NetworkSet::together_cover(&denied, network)
-                && lists().all(|list| {
-                    list.is_empty() || list.iter().any(|wider| wider.contains(&network))
-                })
-        })
+        admit_any_address(&allowed, &denied)
     }
 
     /// Returns whether the clients of a fixed or public port are refused, because they have neither
@@ -593,7 +585,7 @@ impl<'a> Layer<'a> {
         if !networks.is_empty() {
             let only = Some(protected_paths).filter(|only| is_http && only.is_partial());
             let requirement = Requirement::Networks(networks);
-            let public_paths = if is_http { self.rule.open_paths.as_slice() } else { &[] };
+            let public_paths = Some(&self.rule.open_paths).filter(|_| is_http).unwrap_or_default();
             let scope = Scope { only, public_paths, ..Scope::default() };
             audience.conditions.push(Condition { requirement, scope, source });
         }

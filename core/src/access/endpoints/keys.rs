@@ -4,7 +4,7 @@
 //! [`RuleKeys`] through the table [`KEYS`], and then call [`RuleKeys::validate`]. The dashboard's
 //! form is derived from the same table.
 
-use super::networks::NetworkSet;
+use super::networks::{NOBODY, NetworkSet};
 use super::protected_paths::ProtectedPaths;
 use super::rule::Inheritance;
 use super::users::add_stored_user;
@@ -52,6 +52,9 @@ pub struct RuleKeys {
     networks: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deny_networks: Vec<String>,
+    /// The values that [`Self::share_networks`] has converted, by their key.
+    #[serde(skip)]
+    shared_networks: BTreeMap<&'static str, Vec<NetworkSet>>,
     #[serde(skip_serializing_if = "Not::not")]
     passthrough: bool,
     /// Whether the rule applies together with the rule that it would replace, or that would
@@ -294,6 +297,18 @@ impl RuleKeys {
         closed
     }
 
+    /// Converts the lists of networks now, so that the rules from all clones of these keys share
+    /// them. The keys must not be stored afterwards.
+    pub fn share_networks(&mut self) -> Result<(), InvalidRule> {
+        let allowed = self.network_sets("networks", &self.networks)?;
+        let denied = self.network_sets("deny-networks", &self.deny_networks)?;
+        let lists = [("networks", allowed), ("deny-networks", denied)];
+        self.shared_networks = lists.into_iter().filter(|(_, sets)| !sets.is_empty()).collect();
+        self.networks = Vec::new();
+        self.deny_networks = Vec::new();
+        Ok(())
+    }
+
     /// Completes and checks a rule that someone has written. If the rule `has_users` from a file,
     /// the caller must add them to the result.
     pub fn validate(
@@ -355,18 +370,18 @@ impl RuleKeys {
             networks,
             deny_networks,
             passthrough,
+            shared_networks: _,
             inherit: _,
             conflict: _,
         } = self;
-        let denied = parse_each("deny-networks", deny_networks, values::parse_network)?;
         let protected = parse_each("protected-paths", protected_paths, values::parse_path_pattern)?;
         let public = parse_each("public-paths", public_paths, values::parse_path_pattern)?;
         let open = parse_each("open-paths", open_paths, values::parse_path_pattern)?;
         let rule = Rule {
             endpoint,
             authentication: authentication(*access, users, allow)?,
-            public_paths: [public, open.clone()].concat(),
-            open_paths: open,
+            public_paths: public.into_iter().chain(open.clone()).collect(),
+            open_paths: open.into_iter().collect(),
             protected_paths: ProtectedPaths::new(protected),
             cors_preflight: *cors_preflight,
             shared_cache: *shared_cache,
@@ -375,9 +390,9 @@ impl RuleKeys {
                 methods,
                 values::parse_method,
             )?),
-            paths: parse_each("paths", paths, values::parse_path_pattern)?,
-            networks: parse_each("networks", networks, values::parse_network)?,
-            deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
+            paths: parse_each("paths", paths, values::parse_path_pattern)?.into_iter().collect(),
+            networks: self.network_sets("networks", networks)?,
+            deny_networks: self.network_sets("deny-networks", deny_networks)?,
             inheritance: self.inheritance(),
             states_token: *access == Some(AccessMode::Token),
             http_only: false,
@@ -396,6 +411,24 @@ impl RuleKeys {
         } else {
             Ok(rule)
         }
+    }
+
+    /// Converts the `items` of a key whose value is a list of networks.
+    fn network_sets(
+        &self,
+        key: &'static str,
+        items: &[String],
+    ) -> Result<Vec<NetworkSet>, InvalidRule> {
+        let mut sets = self.shared_networks.get(key).cloned().unwrap_or_default();
+        if !items.is_empty() {
+            let mut networks = parse_each(key, items, values::parse_network)?;
+            if key == "networks" {
+                networks.retain(|network| *network != NOBODY);
+            }
+            sets.reserve_exact(1);
+            sets.push(NetworkSet::new(networks));
+        }
+        Ok(sets)
     }
 
     pub(crate) fn inheritance(&self) -> Inheritance {
@@ -423,8 +456,8 @@ impl RuleKeys {
     }
 
     fn only_denies_networks(&self) -> bool {
-        let rest = Self { deny_networks: Vec::new(), conflict: false, ..self.clone() };
-        !self.deny_networks.is_empty() && rest == Self::default()
+        let rest = || Self { deny_networks: Vec::new(), conflict: false, ..self.clone() };
+        !self.deny_networks.is_empty() && rest() == Self::default()
     }
 
     /// Returns this version without its omissions: a key that it lacks keeps its `previous` value,
@@ -494,6 +527,7 @@ impl RuleKeys {
             paths: intersect_allowlists(self.paths, other.paths)?,
             networks: intersect_allowlists(self.networks, other.networks)?,
             deny_networks: denied.into_iter().collect(),
+            shared_networks: BTreeMap::new(),
             passthrough: self.passthrough && other.passthrough,
             inherit: self.inherit || other.inherit,
             conflict: true,
@@ -547,6 +581,7 @@ impl Key {
 
     /// Restores the default.
     pub fn unset(&self, keys: &mut RuleKeys) {
+        keys.shared_networks.remove(self.name);
         match self.field {
             Field::List(_, list) => list(keys).clear(),
             Field::Switch(switch) => *switch(keys) = false,

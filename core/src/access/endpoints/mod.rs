@@ -25,8 +25,9 @@ pub(crate) mod values;
 #[doc(inline)]
 pub use super::auth::EndpointPattern;
 pub(crate) use effective::{EffectiveRule, Violation};
+pub use networks::NetworkSet;
 pub use passwords::PasswordCheck;
-pub use paths::PathPattern;
+pub use paths::{PathPattern, PathSet};
 pub(crate) use paths::{normalize as normalize_path, path_of, percent_decode_fully};
 pub use rule::{Authentication, Rule};
 pub(crate) use rule::{RuleRejection, basic_challenge};

@@ -3,6 +3,7 @@
 
 use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, RequestHead};
+use core::ops::Deref;
 use http::Method;
 
 /// A pattern that matches an exact path or, if it ends with `*`, a path prefix.
@@ -11,6 +12,18 @@ pub struct PathPattern {
     prefix: Vec<u8>,
     /// Whether the pattern requires an exact match instead of a prefix match.
     is_exact: bool,
+}
+
+/// A list of patterns in which a lookup takes logarithmic time. Clones share their data.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct PathSet(Option<Arc<Patterns>>);
+
+#[derive(PartialEq, Eq, Debug)]
+struct Patterns {
+    /// The patterns in the order in which they were written.
+    listed: Vec<PathPattern>,
+    /// The patterns that no other pattern covers, sorted by their prefix.
+    widest: Vec<PathPattern>,
 }
 
 impl PathPattern {
@@ -45,21 +58,70 @@ impl PathPattern {
     fn matches_normalized(&self, path: &[u8]) -> bool {
         path.strip_prefix(&*self.prefix).is_some_and(|rest| rest.is_empty() || !self.is_exact)
     }
+
+    /// Returns whether this pattern matches every path that `other` matches.
+    fn covers(&self, other: &Self) -> bool {
+        (other.is_exact || !self.is_exact) && self.matches_normalized(&other.prefix)
+    }
 }
 
-/// Returns whether a pattern matches the request's path. An invalid or ambiguous path matches none.
-pub(super) fn any_matches(patterns: &[PathPattern], head: &RequestHead) -> bool {
-    let path = path_of(head).and_then(normalize);
-    path.is_some_and(|path| patterns.iter().any(|pattern| pattern.matches_normalized(&path)))
+impl PathSet {
+    /// Returns whether the set has no pattern.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns whether a pattern matches the request's path. An invalid or ambiguous path matches
+    /// none.
+    #[inline]
+    pub(super) fn matches(&self, head: &RequestHead) -> bool {
+        !self.is_empty()
+            && path_of(head).and_then(normalize).is_some_and(|path| self.find(&path).is_some())
+    }
+
+    /// Returns whether this set matches every path that `other` matches.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        let is_covered = |pattern: &PathPattern| {
+            self.find(&pattern.prefix).is_some_and(|wider| wider.covers(pattern))
+        };
+        self == other || other.iter().all(is_covered)
+    }
+
+    /// Returns the widest pattern that matches a normalized path. Any pattern that is sorted between
+    /// the two would be covered by it.
+    fn find(&self, path: &[u8]) -> Option<&PathPattern> {
+        let widest = &self.0.as_ref()?.widest;
+        let after = widest.partition_point(|pattern| pattern.prefix.as_slice() <= path);
+        widest.get(after.checked_sub(1)?).filter(|pattern| pattern.matches_normalized(path))
+    }
 }
 
-/// Returns whether `wider` matches every path that one of the `patterns` matches.
-pub(super) fn all_covered(patterns: &[PathPattern], wider: &[PathPattern]) -> bool {
-    let is_covered = |pattern: &PathPattern| {
-        let mut candidates = wider.iter().filter(|wider| pattern.is_exact || !wider.is_exact);
-        candidates.any(|wider| wider.matches_normalized(&pattern.prefix))
-    };
-    patterns == wider || patterns.iter().all(is_covered)
+impl FromIterator<PathPattern> for PathSet {
+    fn from_iter<I: IntoIterator<Item = PathPattern>>(patterns: I) -> Self {
+        let listed: Vec<_> = patterns.into_iter().collect();
+        if listed.is_empty() {
+            return Self(None);
+        }
+        let mut widest = listed.clone();
+        widest.sort_unstable_by(|one, other| one.parts().cmp(&other.parts()));
+        widest.dedup_by(|later, kept| kept.covers(later));
+        Self(Some(Arc::new(Patterns { listed, widest })))
+    }
+}
+
+impl Deref for PathSet {
+    type Target = [PathPattern];
+
+    fn deref(&self) -> &[PathPattern] {
+        self.0.as_ref().map_or(&[], |patterns| patterns.listed.as_slice())
+    }
+}
+
+impl Default for &PathSet {
+    fn default() -> Self {
+        const EMPTY: &PathSet = &PathSet(None);
+        EMPTY
+    }
 }
 
 /// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
@@ -86,6 +148,9 @@ pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
     if text.chars().any(char::is_control) || text.split(['/', '\\']).any(resembles_dot_segment) {
         return None;
     }
+    if !path.contains(&b'%') {
+        return Some(all);
+    }
     let mut normalized = Vec::with_capacity(path.len());
     let mut rest = path;
     while let Some((byte, after)) = rest.split_first() {
@@ -108,6 +173,9 @@ pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
 
 /// Fully percent-decodes a path, including multiply encoded escapes such as `%252e`.
 pub(crate) fn percent_decode_fully(path: &[u8]) -> Vec<u8> {
+    if !path.contains(&b'%') {
+        return path.to_vec();
+    }
     let mut text = Vec::with_capacity(path.len());
     for byte in path {
         text.push(*byte);
@@ -203,6 +271,23 @@ mod tests {
         for path in ["/stripe/", "/stripe/a", "/stripe%2F", "/stripe;a", "/stripes", "/a/../stripe"]
         {
             assert!(!fits("/stripe", path), "{path}");
+        }
+    }
+
+    #[test]
+    fn set_agrees_with_a_linear_search() {
+        let texts = ["/a/b", "/a*", "/a", "/a/*", "/ab", "/a/b*", "/b", "/a/c", "/*"];
+        let all = texts.map(|text| PathPattern::parse(text).unwrap());
+        for selection in 0..1_u32 << all.len() {
+            let selected = all.iter().zip(0_u32..).filter(|(_, bit)| selection & (1 << bit) != 0);
+            let set: PathSet = selected.map(|(pattern, _)| pattern.clone()).collect();
+            for pattern in &all {
+                let head = pattern.sample_request();
+                let is_listed = set.iter().any(|listed| listed.matches_normalized(head.target()));
+                assert_eq!(set.matches(&head), is_listed, "{pattern:?} {set:?}");
+                let is_covered = set.iter().any(|listed| listed.covers(pattern));
+                assert_eq!(set.covers(&PathSet::from_iter([pattern.clone()])), is_covered);
+            }
         }
     }
 

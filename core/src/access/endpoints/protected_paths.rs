@@ -3,16 +3,35 @@
 //! Other lists of paths grant access, so an ambiguous path matches none of their entries. This list
 //! restricts access, so a path matches if any common server could read it as a listed path.
 
+use super::index::AffixMap;
 use super::paths::{self, PathPattern};
 use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
 
 /// The value of `protected-paths`. Without entries, the whole site is protected.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct ProtectedPaths {
+#[derive(Clone, Default, Debug)]
+pub struct ProtectedPaths(Option<Arc<Entries>>);
+
+#[derive(Debug)]
+struct Entries {
     patterns: Vec<PathPattern>,
     /// The parts of the site that the patterns protect.
     areas: Vec<Area>,
+    index: AreaIndex,
+}
+
+/// Finds the positions of the few areas that a path can be in. Each area is filed under the one of
+/// its segments that the fewest areas share.
+#[derive(Default, Debug)]
+struct AreaIndex {
+    /// The areas by the depth and then by the [`stem`] of that segment.
+    by_stem: BTreeMap<usize, AffixMap<Vec<usize>>>,
+    /// The areas without a segment.
+    at_root: Vec<usize>,
+    /// The areas whose segment is not ASCII, and so can also match other Unicode forms.
+    non_ascii: Vec<usize>,
+    /// Whether one of those segments may not be in normalization form C.
+    may_be_decomposed: bool,
 }
 
 /// A path, and usually all paths below it.
@@ -33,31 +52,47 @@ struct Segment {
 impl ProtectedPaths {
     /// Creates the list of the paths that match any of the `patterns`.
     pub fn new(patterns: Vec<PathPattern>) -> Self {
-        let areas = patterns.iter().flat_map(Area::from_pattern).collect();
-        Self { patterns, areas }
+        if patterns.is_empty() {
+            return Self(None);
+        }
+        let areas: Vec<_> = patterns.iter().flat_map(Area::from_pattern).collect();
+        let index = AreaIndex::new(&areas);
+        Self(Some(Arc::new(Entries { patterns, areas, index })))
     }
 
     /// Returns whether only a part of the site is protected.
     pub const fn is_partial(&self) -> bool {
-        !self.patterns.is_empty()
+        self.0.is_some()
     }
 
     pub(crate) fn patterns(&self) -> &[PathPattern] {
-        &self.patterns
+        self.0.as_ref().map_or(&[], |entries| entries.patterns.as_slice())
     }
 
     /// Returns whether no common server reads the path of a request as a protected path.
     #[inline]
     pub fn excludes(&self, head: &RequestHead) -> bool {
-        self.is_partial() && paths::path_of(head).is_some_and(|path| !self.may_include(path))
+        let Some(entries) = &self.0 else { return false };
+        paths::path_of(head).is_some_and(|path| !entries.may_include(path))
     }
 
     /// Returns whether this list protects every path that `other` protects.
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        let is_covered = |area: &Area| self.areas.iter().any(|own| own.covers(area));
-        !self.is_partial() || other.is_partial() && other.areas.iter().all(is_covered)
+        let (Some(own), Some(theirs)) = (&self.0, &other.0) else { return !self.is_partial() };
+        let is_covered = |area: &Area| own.areas.iter().any(|wider| wider.covers(area));
+        self == other || theirs.areas.iter().all(is_covered)
     }
+}
 
+impl PartialEq for ProtectedPaths {
+    fn eq(&self, other: &Self) -> bool {
+        core::ptr::eq(self.patterns(), other.patterns()) || self.patterns() == other.patterns()
+    }
+}
+
+impl Eq for ProtectedPaths {}
+
+impl Entries {
     fn may_include(&self, path: &[u8]) -> bool {
         if paths::normalize(path).is_none() {
             return true;
@@ -83,14 +118,56 @@ impl ProtectedPaths {
 
     fn includes(&self, decoded: &str) -> bool {
         let simplified = simplify(decoded);
-        let names = simplified.split_terminator('/');
+        let mut names: Vec<_> = simplified.split_terminator('/').collect();
+        if names.iter().any(|name| is_windows_alias(name)) || self.has_area_of(&names) {
+            return true;
+        }
         // A front controller serves `/admin` also as `/index.php/admin`, and as `/index/admin`.
-        let route = names.clone().filter(|name| *name != "index" && !is_index_script(name));
-        names.clone().any(is_windows_alias)
-            || self
-                .areas
-                .iter()
-                .any(|area| area.matches(names.clone()) || area.matches(route.clone()))
+        let depth = names.len();
+        names.retain(|name| *name != "index" && !is_index_script(name));
+        names.len() < depth && self.has_area_of(&names)
+    }
+
+    fn has_area_of(&self, names: &[&str]) -> bool {
+        let mut candidates = self.index.candidates(names).filter_map(|at| self.areas.get(*at));
+        candidates.any(|area| area.matches(names))
+    }
+}
+
+impl AreaIndex {
+    fn new(areas: &[Area]) -> Self {
+        let mut counts = BTreeMap::<(usize, &str), usize>::new();
+        for (depth, segment) in areas.iter().flat_map(|area| area.segments.iter().enumerate()) {
+            *counts.entry((depth, stem(&segment.name))).or_default() += 1;
+        }
+        let mut index = Self::default();
+        for (position, area) in areas.iter().enumerate() {
+            let names = area.segments.iter().map(|segment| segment.name.as_str()).enumerate();
+            let rarest =
+                names.min_by_key(|(depth, name)| counts.get(&(*depth, stem(name))).copied());
+            let Some((depth, name)) = rarest else {
+                index.at_root.push(position);
+                continue;
+            };
+            index.by_stem.entry(depth).or_default().entry(stem(name), Vec::new).push(position);
+            if !name.is_ascii() {
+                index.non_ascii.push(position);
+                index.may_be_decomposed |= !is_composed(name);
+            }
+        }
+        index
+    }
+
+    /// Iterates over a superset of the areas that match the path with the segments `names`.
+    fn candidates<'a>(&'a self, names: &'a [&'a str]) -> impl Iterator<Item = &'a usize> {
+        let by_stem =
+            self.by_stem.iter().map_while(|(depth, stems)| Some((stems, *names.get(*depth)?)));
+        let by_stem = by_stem.flat_map(|(stems, name)| stems.prefixes(name));
+        let has_other_forms =
+            |name: &&str| !name.is_ascii() && (self.may_be_decomposed || !is_composed(name));
+        let may_differ = !self.non_ascii.is_empty() && names.iter().any(has_other_forms);
+        let equivalent = if may_differ { self.non_ascii.as_slice() } else { &[] };
+        self.at_root.iter().chain(by_stem.flat_map(|(positions, _)| positions)).chain(equivalent)
     }
 }
 
@@ -120,7 +197,8 @@ impl Area {
         areas
     }
 
-    fn matches<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> bool {
+    fn matches(&self, names: &[&str]) -> bool {
+        let mut names = names.iter();
         self.segments.iter().all(|segment| names.next().is_some_and(|name| segment.matches(name)))
             && (self.includes_subtree || names.next().is_none())
     }
@@ -191,8 +269,11 @@ fn is_windows_alias(name: &str) -> bool {
 /// Returns whether two different names could be Unicode forms of one name, as `ä` and `a` with a
 /// combining diaeresis are. macOS opens a file under all of its forms.
 fn may_be_equivalent(one: &str, other: &str) -> bool {
-    let is_composed = |name: &str| name.chars().all(is_always_composed);
     !(one.is_ascii() || other.is_ascii() || is_composed(one) && is_composed(other))
+}
+
+fn is_composed(name: &str) -> bool {
+    name.chars().all(is_always_composed)
 }
 
 /// Returns `true` only for characters of which any sequence is in normalization form C (Unicode
@@ -217,13 +298,18 @@ fn simplify(path: &str) -> String {
         let name = segment.split([';', '?', '#', ':']).next().unwrap_or_default();
         let name = name.trim_start().trim_end_matches(|c: char| c == '.' || c.is_whitespace());
         let length = simplified.len();
-        let visible = name.chars().filter(|c| !is_ignored_by_hfs(*c));
-        // Some letters, such as the dotless i, are equal only in uppercase.
-        simplified.extend(visible.flat_map(char::to_uppercase).flat_map(char::to_lowercase));
+        if name.is_ascii() {
+            simplified.push_str(name);
+        } else {
+            let visible = name.chars().filter(|c| !is_ignored_by_hfs(*c));
+            // Some letters, such as the dotless i, are equal only in uppercase.
+            simplified.extend(visible.flat_map(char::to_uppercase).flat_map(char::to_lowercase));
+        }
         if simplified.len() > length {
             simplified.push('/');
         }
     }
+    simplified.make_ascii_lowercase();
     simplified
 }
 
@@ -239,7 +325,12 @@ mod tests {
     use super::*;
 
     fn protects(pattern: &str, path: &str) -> bool {
-        ProtectedPaths::new(vec![PathPattern::parse(pattern).unwrap()]).may_include(path.as_bytes())
+        any_protects(&[pattern], path)
+    }
+
+    fn any_protects(patterns: &[&str], path: &str) -> bool {
+        let patterns = patterns.iter().map(|text| PathPattern::parse(text).unwrap());
+        ProtectedPaths::new(patterns.collect()).0.unwrap().may_include(path.as_bytes())
     }
 
     #[test]
@@ -296,6 +387,31 @@ mod tests {
                 assert!(!protects(pattern, path), "{pattern} {path}");
             }
         }
+    }
+
+    #[test]
+    fn list_protects_what_any_of_its_patterns_protects() {
+        let paths = NAMES.iter().flat_map(|(_, protected, open)| [protected, open]);
+        for path in paths.flat_map(|paths| paths.split(' ')) {
+            // These patterns make other segments than the first the rarest.
+            let others = ["/a/x", "/docs/y/z", "/한/ы"];
+            for (pattern, ..) in NAMES {
+                let list = [others.as_slice(), &[pattern]].concat();
+                let expected = list.iter().any(|pattern| protects(pattern, path));
+                assert_eq!(any_protects(&list, path), expected, "{pattern} {path}");
+            }
+        }
+    }
+
+    #[test]
+    fn path_is_compared_with_few_patterns_of_a_long_list() {
+        let texts =
+            (0..500).flat_map(|at| [format!("/api/{at:03}/edit"), format!("/文档/{at:03}")]);
+        let list =
+            ProtectedPaths::new(texts.filter_map(|text| PathPattern::parse(&text)).collect());
+        let index = &list.0.unwrap().index;
+        assert_eq!(index.candidates(&["api", "007", "edit"]).count(), 2);
+        assert_eq!(index.candidates(&["文档", "other"]).count(), 0);
     }
 
     #[test]

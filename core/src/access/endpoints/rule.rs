@@ -1,11 +1,10 @@
 //! An access rule, in the form that nodes and agents enforce (`spec/access.md`).
 
-use super::audience::is_allowlist;
 use super::forwarded::ForwardedAddresses;
-use super::networks::{NetworkSet, allowlist_contains};
+use super::networks::{NetworkSet, is_allowlist};
 use super::preflight::is_preflight;
 use super::protected_paths::ProtectedPaths;
-use super::{Lookup, PathPattern, Users, basic_credentials, look_up, paths};
+use super::{Lookup, PathPattern, PathSet, Users, basic_credentials, look_up};
 use crate::access::auth::EndpointPattern;
 use crate::access::auth::jwt::is_pico_token;
 use crate::access::login::AllowList;
@@ -17,7 +16,6 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::is_override_header;
 use crate::protocols::protection::Restriction;
 use http::Method;
-use ipnet::IpNet;
 
 /// The restrictions on the clients of some endpoints. An empty list imposes no restriction.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,10 +27,10 @@ pub struct Rule {
     /// The credentials that clients must present.
     pub authentication: Authentication,
     /// The paths that need no credentials.
-    pub public_paths: Vec<PathPattern>,
+    pub public_paths: PathSet,
     /// Those of the `public_paths` to which `networks` does not apply either.
     #[doc(hidden)]
-    pub open_paths: Vec<PathPattern>,
+    pub open_paths: PathSet,
     /// The paths to which `authentication` and `networks` are limited.
     #[doc(hidden)]
     pub protected_paths: ProtectedPaths,
@@ -41,9 +39,10 @@ pub struct Rule {
     /// The allowed HTTP methods. The type is that of version 1 of the `http` crate.
     pub methods: Vec<Method>,
     /// The allowed request paths.
-    pub paths: Vec<PathPattern>,
-    /// The allowed client networks.
-    pub networks: Vec<IpNet>,
+    pub paths: PathSet,
+    /// The allowed client networks. A client must be in one of the sets, which other rules can
+    /// share.
+    pub networks: Vec<NetworkSet>,
     /// Whether shared caches may store the responses that only `networks` restricts.
     #[doc(hidden)]
     pub shared_cache: bool,
@@ -106,12 +105,12 @@ impl Rule {
         Self {
             endpoint,
             authentication,
-            public_paths: Vec::new(),
-            open_paths: Vec::new(),
+            public_paths: PathSet::default(),
+            open_paths: PathSet::default(),
             protected_paths: ProtectedPaths::default(),
             cors_preflight: false,
             methods: Vec::new(),
-            paths: Vec::new(),
+            paths: PathSet::default(),
             networks: Vec::new(),
             shared_cache: false,
             deny_networks: Vec::new(),
@@ -124,8 +123,7 @@ impl Rule {
 
     /// Checks the client's address, which is `None` if it is unknown.
     pub(crate) fn check_client_address(&self, client: Option<IpAddr>) -> Result<(), RuleRejection> {
-        let is_allowed = self.networks.is_empty()
-            || client.is_some_and(|client| allowlist_contains(&self.networks, client));
+        let is_allowed = self.networks.is_empty() || self.lists_address(client);
         if is_allowed && !self.denies_address(client) {
             Ok(())
         } else {
@@ -136,9 +134,11 @@ impl Rule {
     /// Returns whether the allowlist admits all addresses that an untrusted proxy has forwarded.
     /// `shared-cache` states that the listed proxies may serve anybody.
     pub(crate) fn allows_forwarded(&self, forwarded: &ForwardedAddresses) -> bool {
-        let is_listed = |address| allowlist_contains(&self.networks, address);
-        forwarded.iter().all(|address| address.is_some_and(is_listed))
-            || !self.has_private_allowlist()
+        forwarded.iter().all(|address| self.lists_address(address)) || !self.has_private_allowlist()
+    }
+
+    fn lists_address(&self, client: Option<IpAddr>) -> bool {
+        client.is_some_and(|client| self.networks.iter().any(|set| set.contains(client)))
     }
 
     pub(crate) fn denies_address(&self, client: Option<IpAddr>) -> bool {
@@ -185,7 +185,7 @@ impl Rule {
         head: &RequestHead,
         method: Option<&Method>,
     ) -> Result<(), RuleRejection> {
-        if !self.paths.is_empty() && !paths::any_matches(&self.paths, head) {
+        if !self.paths.is_empty() && !self.paths.matches(head) {
             return Err((Reason::NotFound, None));
         }
         if method.is_some_and(|method| !self.allows_method(method)) {
@@ -202,12 +202,12 @@ impl Rule {
 
     /// Returns whether the path of a request needs no credentials.
     pub(crate) fn has_public_path(&self, head: &RequestHead) -> bool {
-        !self.public_paths.is_empty() && paths::any_matches(&self.public_paths, head)
+        self.public_paths.matches(head)
     }
 
     /// Returns whether the path of a request is exempt from `networks`.
     pub(crate) fn has_open_path(&self, head: &RequestHead) -> bool {
-        !self.open_paths.is_empty() && paths::any_matches(&self.open_paths, head)
+        self.open_paths.matches(head)
     }
 
     /// Iterates over the paths that only the key `public-paths` lists.
@@ -257,7 +257,8 @@ impl Rule {
 
     /// Returns whether the rule has an allowlist that a shared cache must not bypass.
     pub(crate) fn has_private_allowlist(&self) -> bool {
-        !self.shared_cache && self.networks.iter().any(|network| network.prefix_len() > 0)
+        let mut networks = self.networks.iter().flat_map(NetworkSet::networks);
+        !self.shared_cache && networks.any(|network| network.prefix_len() > 0)
     }
 
     /// Returns the accounts that can log in, if the rule requires a login.

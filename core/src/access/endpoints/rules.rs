@@ -2,7 +2,7 @@
 
 use super::effective::Role;
 use super::index::{AffixMap, PatternIndex};
-use super::networks::NetworkSet;
+use super::networks::{NetworkSet, uncovered};
 use super::public_paths::RestrictedPaths;
 use super::rule::{Authentication, Inheritance};
 use super::{EffectiveRule, Rule};
@@ -11,7 +11,6 @@ use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::protocols::protection::Restriction;
 use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name, host_name};
-use ipnet::IpNet;
 
 /// The access rules and custom domains of a node. Clones share their data.
 // A running node adds the rules of the management API after those of the endpoints file.
@@ -304,13 +303,9 @@ impl Rules {
             return Some(why);
         }
         let wider = self.replaced_by(rule)?;
-        let denies = |denied: &IpNet| {
-            rule.deny_networks
-                .iter()
-                .any(|own| own.contains(denied.addr()) && own.contains(denied.broadcast()))
-        };
+        let denied: Vec<_> = rule.deny_networks.iter().collect();
         let keeps = |set: &NetworkSet| {
-            rule.deny_networks.contains(set) || set.networks().iter().all(denies)
+            rule.deny_networks.contains(set) || uncovered(set.networks(), &denied).next().is_none()
         };
         // A rule without `access` keeps the token if the proxy port requires one.
         let is_credential = |kind: &Restriction| {
@@ -434,7 +429,7 @@ mod tests {
                 all.push(Some(Rule {
                     inheritance,
                     cors_preflight,
-                    networks: networks.collect(),
+                    networks: vec![NetworkSet::new(networks.collect())],
                     ..rule
                 }));
             }

@@ -13,6 +13,9 @@ pub struct AllowList {
     domains: BTreeSet<String>,
     groups: BTreeSet<String>,
     subjects: BTreeSet<String>,
+    /// `groups` and `subjects` in lowercase, for the providers whose names ignore case.
+    lowercase_groups: BTreeSet<String>,
+    lowercase_subjects: BTreeSet<String>,
     /// The users of this server, who present the token of their own login.
     colleagues: BTreeSet<String>,
 }
@@ -37,9 +40,13 @@ impl AllowList {
                     "expected at most {ENTRY_MAX_BYTES} bytes without control characters"
                 ));
             }
-            (Some((kind @ ("group" | "user"), name)), _) if is_valid_name(name.trim()) => {
-                let set = if kind == "group" { &mut self.groups } else { &mut self.subjects };
-                (set, name.trim().into())
+            (Some(("group", name)), _) if is_valid_name(name.trim()) => {
+                self.lowercase_groups.insert(name.trim().to_ascii_lowercase());
+                (&mut self.groups, name.trim().into())
+            }
+            (Some(("user", name)), _) if is_valid_name(name.trim()) => {
+                self.lowercase_subjects.insert(name.trim().to_ascii_lowercase());
+                (&mut self.subjects, name.trim().into())
             }
             (None, Some(("*", domain))) if is_literal(domain) => {
                 (&mut self.domains, domain.to_ascii_lowercase())
@@ -96,7 +103,8 @@ impl AllowList {
     }
 
     pub(crate) fn has_group(&self, group: &str, ignores_case: bool) -> bool {
-        self.groups.contains(group) || ignores_case && contains_any_case(&self.groups, group)
+        self.groups.contains(group)
+            || ignores_case && contains_any_case(&self.lowercase_groups, group)
     }
 
     /// Iterates over the names of the listed groups.
@@ -106,7 +114,7 @@ impl AllowList {
 
     /// Iterates over the entries in their canonical form and order.
     pub fn entries(&self) -> impl Iterator<Item = String> {
-        let Self { emails, domains, groups, subjects, colleagues } = self;
+        let Self { emails, domains, groups, subjects, colleagues, .. } = self;
         [("", emails), ("*@", domains), ("group:", groups), ("user:", subjects), ("", colleagues)]
             .into_iter()
             .flat_map(|(prefix, set)| set.iter().map(move |value| format!("{prefix}{value}")))
@@ -123,7 +131,7 @@ impl AllowList {
     fn allows_primary_identity(&self, user: &Identity) -> bool {
         user.email.as_ref().is_some_and(|email| self.has_email(email))
             || self.subjects.contains(&user.subject)
-            || user.username().is_some_and(|name| contains_any_case(&self.subjects, name))
+            || user.username().is_some_and(|name| contains_any_case(&self.lowercase_subjects, name))
             || user.groups.iter().any(|group| self.has_group(group, user.github_login.is_some()))
     }
 
@@ -140,8 +148,8 @@ impl AllowList {
         group:support; without a list, every account of the provider could log in";
 }
 
-fn contains_any_case(names: &BTreeSet<String>, name: &str) -> bool {
-    names.iter().any(|listed| listed.eq_ignore_ascii_case(name))
+fn contains_any_case(lowercase: &BTreeSet<String>, name: &str) -> bool {
+    lowercase.contains(&name.to_ascii_lowercase())
 }
 
 /// Splits an address that has exactly one `@`. Providers and services disagree about the domain of

@@ -88,7 +88,7 @@ impl ControlPlane {
                 self.diagnostics.set_seed_route(advertised, source);
             }
             ToControlPlane::ListedProxies(networks) => {
-                self.publish_snapshot(|snapshot| snapshot.listed_proxies = networks);
+                self.publish_snapshot(|snapshot| snapshot.proxies.listed = networks);
             }
             ToControlPlane::ErrorPage(page) => {
                 self.publish_snapshot(|snapshot| snapshot.error_page = page);

@@ -3,6 +3,7 @@
 mod proxies;
 
 pub(in crate::node) use proxies::Proxies;
+pub(crate) use proxies::ProxyNetworks;
 mod validate;
 
 pub use validate::ConfigError;

@@ -1,13 +1,12 @@
 //! The part of a node's configuration that can change at run time.
 
 use crate::access::endpoints::Rules;
-use crate::access::endpoints::networks::NetworkSet;
 use crate::basics::prelude::*;
 use crate::cluster::challenges::HttpChallenges;
 use crate::cluster::management::{Registry, owning_tenant};
 use crate::interface::host::Port;
 use crate::node::model::certificates::Row;
-use crate::node::model::config::NodeConfig;
+use crate::node::model::config::{NodeConfig, ProxyNetworks};
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{ManagedHosts, Protocol, PublicUrl, RouteKey, ServerNames, port_url};
 
@@ -32,8 +31,7 @@ pub struct Snapshot {
     pub certificate_files: Arc<Vec<Row>>,
     /// The template of the error pages for browsers.
     pub error_page: ErrorPage,
-    /// The trusted proxies from a file.
-    pub(crate) listed_proxies: NetworkSet,
+    pub(crate) proxies: ProxyNetworks,
     /// The settings for browser login, if the node has a provider.
     pub login: Option<Arc<crate::node::model::login::Settings>>,
     pub(crate) server_names: ServerNames,
@@ -57,7 +55,7 @@ impl Snapshot {
             challenges: None,
             certificate_files: Arc::default(),
             error_page: config.error_page.clone(),
-            listed_proxies: config.listed_proxies.clone(),
+            proxies: ProxyNetworks::new(config),
             login: config.login.clone(),
             requires_tokens: config.token_ports.contains(&Port::Proxy),
             is_cut_off: false,
@@ -114,7 +112,7 @@ impl Snapshot {
             file_rules,
             challenges,
             error_page,
-            listed_proxies,
+            proxies,
             login,
             is_cut_off,
             server_names,
@@ -126,7 +124,7 @@ impl Snapshot {
         Arc::ptr_eq(file_rules, &other.file_rules)
             && *challenges == other.challenges
             && *error_page == other.error_page
-            && *listed_proxies == other.listed_proxies
+            && *proxies == other.proxies
             && *is_cut_off == other.is_cut_off
             && *server_names == other.server_names
             && login.as_ref().map(Arc::as_ptr) == other.login.as_ref().map(Arc::as_ptr)

@@ -43,7 +43,7 @@ impl UdpFlows {
         let now = io.now();
         self.by_tenant.insert(now, conn, io.snapshot.registry.charged_tenant(endpoint).into());
         let Some(claim) =
-            io.config.proxies(&io.snapshot.listed_proxies).connection_claim(Port::Proxy, peer)
+            io.config.proxies(&io.snapshot.proxies).connection_claim(Port::Proxy, peer)
         else {
             return FlowAdmission::Admitted;
         };

@@ -453,6 +453,21 @@ mod tests {
     }
 
     #[test]
+    fn listeners_share_the_default_networks_unless_they_replace_them() {
+        let text = "service.access: {networks: 10.0.0.0/8, deny-networks: 10.0.0.1}\nlisteners:\n\
+            - {endpoint: a, addr: 80}\n- {endpoint: b, addr: 80, access: {methods: GET}}\n\
+            - {endpoint: c, addr: 80, access: {networks: 192.0.2.0/24}}\n";
+        let agent = load("/shared-networks.yaml", text).unwrap();
+        let [a, b, c] = [0, 1, 2].map(|at| agent.options.listeners[at].rule.as_ref().unwrap());
+        assert!(std::ptr::eq(a.networks[0].networks(), b.networks[0].networks()));
+        assert!(std::ptr::eq(a.deny_networks[0].networks(), c.deny_networks[0].networks()));
+        assert_eq!(
+            c.networks,
+            vec!["192.0.2.0/24".parse::<pico_core::endpoints::NetworkSet>().unwrap()]
+        );
+    }
+
+    #[test]
     fn reload_keeps_a_private_link() {
         let text = "listeners:\n- {endpoint: a, addr: 80, access: {private: true}}\n";
         let link = |agent: &Agent| {

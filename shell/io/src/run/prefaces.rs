@@ -5,6 +5,7 @@ use crate::transport::stream::preface::{
     FixedEndpoint, LocalAddress, Passthrough, Preface, ProxyHeader, ProxyProtocol,
     RemoteClientHeader,
 };
+use pico_core::endpoints::NetworkSet;
 use pico_core::host::Port;
 use pico_core::node::NodeConfig;
 use pico_core::routing::EndpointId;
@@ -22,8 +23,8 @@ pub fn install(
     passthrough: Arc<Passthrough>,
 ) -> TransportFactory {
     let connections = config.limits.connections;
-    let proxies = config.layer4_networks();
-    let header = |name| -> Arc<dyn Preface> { Arc::new(ProxyHeader::new(name, proxies.to_vec())) };
+    let proxies = NetworkSet::new(config.layer4_networks().to_vec());
+    let header = |name| -> Arc<dyn Preface> { Arc::new(ProxyHeader::new(name, proxies.clone())) };
     for (port, name, enabled) in [
         (Port::Proxy, "proxy", proxy_protocol.proxy),
         (Port::Redirect, "redirect", proxy_protocol.proxy),
@@ -46,7 +47,7 @@ pub fn install(
     }
     // Some load balancers also send the header in their checks of `/ready`.
     if proxy_protocol.proxy || proxy_protocol.upstream || fixed_ports.iter().any(|port| port.1) {
-        let header = ProxyHeader::new("admin", proxies.to_vec()).optional();
+        let header = ProxyHeader::new("admin", proxies.clone()).optional();
         transports = transports.with_preface(Port::Admin, Arc::new(header), connections);
     }
     for (index, (endpoint, has_header)) in fixed_ports.into_iter().enumerate() {

@@ -20,7 +20,8 @@ fn key_passes_a_password_and_only_foreign_values_reach_the_service() {
     site.start(listener("acme-rule", ""));
     site.ok("PUT /rules/acme-rule", &ANN.replace("ann", "bob"));
     let mut protected = listener("acme-agent", "password");
-    protected.rule.as_mut().unwrap().public_paths.extend(PathPattern::parse("/hook"));
+    protected.rule.as_mut().unwrap().public_paths =
+        PathPattern::parse("/hook").into_iter().collect();
     site.start(protected);
     for (agent, name) in ["acme-rule", "acme-agent"].into_iter().enumerate() {
         for wrong in ["bob:secre", "bob:", "bob", "secret", "eve:secret", "Ym9iOnNlY3JldA=="] {

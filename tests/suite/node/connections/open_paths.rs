@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 fn office_with_hook(is_open: bool) -> ListenerOptions {
     let mut listener = listener("acme-a", "office");
     let rule = listener.rule.as_mut().unwrap();
-    rule.public_paths.extend(PathPattern::parse("/hook/*"));
-    rule.open_paths.extend(PathPattern::parse("/hook/*").filter(|_| is_open));
+    rule.public_paths = PathPattern::parse("/hook/*").into_iter().collect();
+    rule.open_paths = PathPattern::parse("/hook/*").filter(|_| is_open).into_iter().collect();
     listener
 }
 

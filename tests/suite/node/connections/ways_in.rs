@@ -100,10 +100,10 @@ impl Guarded {
             }
             "access" => rule.authentication = Authentication::Basic(Users::default()),
             "methods" => rule.methods.push(Method::POST),
-            "paths" => rule.paths.push(PathPattern::parse("/other").unwrap()),
+            "paths" => rule.paths = PathPattern::parse("/other").into_iter().collect(),
             "public-paths" => {
                 // This includes the path of a TCP client's WebSocket, which must not be exempt.
-                rule.public_paths.push(PathPattern::parse("/pico/*").unwrap());
+                rule.public_paths = PathPattern::parse("/pico/*").into_iter().collect();
                 rule.authentication = Authentication::Basic(Users::default());
             }
             "passthrough" => {}

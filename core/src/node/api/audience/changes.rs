@@ -256,13 +256,13 @@ impl Findings {
             warnings.add("networks_unbanned", [text]);
         }
         if !locked_out.is_empty() {
-            let names = summarize(&Vec::from_iter(locked_out));
+            let names = summarize(locked_out);
             let text =
                 format!("the owner is locked out of the TCP endpoints {names}, {LOCKOUT_CAUSE}");
             warnings.add("owner_locked_out", [text]);
         }
         if !public_agents.is_empty() {
-            let names = summarize(&Vec::from_iter(public_agents));
+            let names = summarize(public_agents);
             let text =
                 format!("only a rule keeps {names} from being public; {PUBLIC_AGENT_ADVICE}");
             warnings.add("public_agent", [text]);

@@ -4,7 +4,7 @@ use super::address::{Address, Destination};
 use super::{Agents, EffectiveAccess, PUBLIC_AGENT_ADVICE, UNDECLARED_ADVICE, Way, strictness};
 use crate::access::endpoints::PathPattern;
 use crate::access::endpoints::audience::{Audience, Condition, Requirement, Scope, Source};
-use crate::access::endpoints::networks::NOBODY;
+use crate::access::endpoints::networks::NetworkSet;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::access as api;
@@ -225,15 +225,14 @@ fn describe(
                 .into()
         }
         Requirement::AgentNetworks(_) => "clients must be in an allowed network".into(),
-        Requirement::Networks(networks) if *networks == [NOBODY] => {
+        Requirement::Networks(networks) if networks.iter().all(NetworkSet::is_empty) => {
             "no network is allowed, because a networks-file is empty or has not loaded".into()
         }
-        Requirement::Networks(networks) => {
-            format!(
-                "clients must be in {}",
-                list(networks.iter().map(ToString::to_string).collect())
-            )
+        Requirement::Networks(sets) if shows_lists => {
+            let networks = sets.iter().flat_map(NetworkSet::networks);
+            format!("clients must be in {}", summarize(networks))
         }
+        Requirement::Networks(_) => "clients must be in a list".into(),
         Requirement::Denylist(_) => "some networks are denied".into(),
         Requirement::Methods(methods) => {
             format!(

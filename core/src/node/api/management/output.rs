@@ -163,10 +163,13 @@ impl Error {
 }
 
 /// Joins names for a message, and counts those that would make it too long.
-pub(in crate::node) fn summarize(names: &[String]) -> String {
-    match names.split_at_checked(LISTED_NAMES_MAX) {
-        Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
-        Some(_) | None => names.join(", "),
+pub(in crate::node) fn summarize(names: impl IntoIterator<Item: ToString>) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<_> =
+        names.by_ref().take(LISTED_NAMES_MAX).map(|name| name.to_string()).collect();
+    match names.count() {
+        0 => first.join(", "),
+        rest => format!("{} and {rest} more", first.join(", ")),
     }
 }
 

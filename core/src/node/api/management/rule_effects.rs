@@ -199,7 +199,7 @@ pub(super) fn describe_exceptions(
     if exceptions.is_empty() {
         return None;
     }
-    let names = summarize(&Vec::from_iter(exceptions));
+    let names = summarize(exceptions);
     Some(if wide.inherits() {
         format!(
             "apart from a denylist, this rule does not apply to {names}; set inherit on those rules"

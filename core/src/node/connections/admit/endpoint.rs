@@ -96,7 +96,7 @@ impl Admission {
 
     #[inline]
     pub(in crate::node) fn proxies(&self) -> crate::node::model::config::Proxies<'_> {
-        self.config.proxies(&self.snapshot.listed_proxies)
+        self.config.proxies(&self.snapshot.proxies)
     }
 
     /// Returns whether a request evidently comes from a proxy that is not trusted.

@@ -271,9 +271,10 @@ mod tests {
         let trusted_proxies =
             trusted.then(|| "192.0.2.0/24".parse().unwrap()).into_iter().collect();
         let config = NodeConfig { node_id: "n".into(), trusted_proxies, ..NodeConfig::for_test() };
+        let networks = crate::node::model::config::ProxyNetworks::new(&config);
         let context = RequestContext {
             config: &config,
-            proxies: config.proxies(&config.listed_proxies),
+            proxies: config.proxies(&networks),
             peer: IpAddr::from([192, 0, 2, 1]),
             peer_text: "192.0.2.1",
             scheme: "http",

@@ -8,17 +8,37 @@ use crate::interface::host::Port;
 use crate::protocols::head::{Fields, parse_forwarded_ip};
 use ipnet::IpNet;
 
+/// The networks of a node's proxies, in the form for lookups.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct ProxyNetworks {
+    /// The trusted proxies of the configuration.
+    configured: NetworkSet,
+    /// The current contents of the file of trusted proxies.
+    pub(in crate::node) listed: NetworkSet,
+    layer4: NetworkSet,
+}
+
 /// The proxies of the configuration, together with those in the file of trusted proxies.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::node) struct Proxies<'a> {
     config: &'a NodeConfig,
-    listed: &'a NetworkSet,
+    networks: &'a ProxyNetworks,
+}
+
+impl ProxyNetworks {
+    pub(in crate::node) fn new(config: &NodeConfig) -> Self {
+        Self {
+            configured: NetworkSet::new(config.trusted_proxies.clone()),
+            listed: config.listed_proxies.clone(),
+            layer4: NetworkSet::new(config.layer4_networks().to_vec()),
+        }
+    }
 }
 
 impl NodeConfig {
-    /// Returns the node's proxies, given the current contents of the file.
-    pub(in crate::node) const fn proxies<'a>(&'a self, listed: &'a NetworkSet) -> Proxies<'a> {
-        Proxies { config: self, listed }
+    /// Returns the node's proxies, given their current networks.
+    pub(in crate::node) const fn proxies<'a>(&'a self, networks: &'a ProxyNetworks) -> Proxies<'a> {
+        Proxies { config: self, networks }
     }
 
     /// Returns the networks of the layer 4 proxies, which default to the trusted proxies.
@@ -26,27 +46,28 @@ impl NodeConfig {
     pub fn layer4_networks(&self) -> &[IpNet] {
         if self.layer4_proxies.is_empty() { &self.trusted_proxies } else { &self.layer4_proxies }
     }
-
-    pub(in crate::node) fn is_layer4_proxy(&self, peer: IpAddr) -> bool {
-        let peer = peer.to_canonical();
-        self.layer4_networks().iter().any(|network| network.contains(&peer))
-    }
 }
 
 impl Proxies<'_> {
+    pub(in crate::node) fn is_layer4_proxy(self, peer: IpAddr) -> bool {
+        self.networks.layer4.contains(peer.to_canonical())
+    }
+
     /// Returns whether `peer` is a trusted proxy.
     pub(in crate::node) fn is_trusted_proxy(self, peer: IpAddr) -> bool {
+        let ProxyNetworks { configured, listed, layer4 } = self.networks;
         let peer = peer.to_canonical();
-        let mut configured = self.config.trusted_proxies.iter();
-        if !configured.any(|network| network.contains(&peer)) && !self.listed.contains(peer) {
+        if !configured.contains(peer) && !listed.contains(peer) {
             return false;
+        }
+        if self.config.layer4_proxies.is_empty() || !layer4.contains(peer) {
+            return true;
         }
         // A layer 4 proxy passes on its clients' headers, so it must not be trusted merely because
         // it is inside a wider network of HTTP proxies.
-        let Some(layer4) = longest_prefix(&self.config.layer4_proxies, peer) else { return true };
-        [&self.config.trusted_proxies[..], self.listed.networks()]
-            .into_iter()
-            .any(|networks| longest_prefix(networks, peer).is_some_and(|length| length >= layer4))
+        let in_file = listed.find(peer).map(IpNet::prefix_len);
+        let trusted = longest_prefix(&self.config.trusted_proxies, peer).max(in_file);
+        trusted >= longest_prefix(&self.config.layer4_proxies, peer)
     }
 
     /// Returns the client's address: `peer` itself or, behind trusted proxies, the last untrusted
@@ -75,7 +96,7 @@ impl Proxies<'_> {
     pub(in crate::node) fn connection_claim(self, port: Port, peer: IpAddr) -> Option<Claim> {
         let quota =
             Quota::of_port(port).filter(|quota| self.config.quotas.get(*quota).is_some())?;
-        if self.is_trusted_proxy(peer) || self.config.is_layer4_proxy(peer) {
+        if self.is_trusted_proxy(peer) || self.is_layer4_proxy(peer) {
             return None;
         }
         Some(Claim { quota, owner: Owner::from_address(peer) })
@@ -94,14 +115,15 @@ mod tests {
     #[test]
     fn client_address_is_the_last_untrusted_hop_in_x_forwarded_for() {
         let trusted_proxies = Vec::from(["10.0.0.0/31".parse().unwrap()]);
-        let listed = NetworkSet::new(Vec::from(["10.0.0.2/31".parse().unwrap()]));
-        let config = NodeConfig { trusted_proxies, ..NodeConfig::for_test() };
+        let listed_proxies = "10.0.0.2/31".parse().unwrap();
+        let config = NodeConfig { trusted_proxies, listed_proxies, ..NodeConfig::for_test() };
+        let networks = ProxyNetworks::new(&config);
         let client = |peer: &str, chain: &[&str]| {
             let mut fields = Fields::new();
             for part in chain {
                 fields.push(b"X-Forwarded-For", part.as_bytes());
             }
-            config.proxies(&listed).client_address(peer.parse().unwrap(), &fields)
+            config.proxies(&networks).client_address(peer.parse().unwrap(), &fields)
         };
         for (peer, chain, found) in [
             ("192.0.2.1", &["198.51.100.1"][..], Some("192.0.2.1")),

@@ -124,7 +124,7 @@ impl Limiter {
         port: Port,
         peer: IpAddr,
     ) -> Option<ClientUsage> {
-        let claim = io.config.proxies(&io.snapshot.listed_proxies).connection_claim(port, peer)?;
+        let claim = io.config.proxies(&io.snapshot.proxies).connection_claim(port, peer)?;
         state.is_pending = true;
         if claim.quota == Quota::ClientConnections {
             state.counts_as_client = true;

@@ -3,6 +3,7 @@
 use super::record::Record;
 use pico_core::agent::ListenerOptions;
 use pico_core::endpoints::Authentication;
+use pico_core::internal::rules::is_allowlist;
 use pico_io::config::{AGENT_KEYS, ProfileSelection, SECURITY_LEVEL_KEY, SERVER_KEYS, Setting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -22,11 +23,10 @@ impl Protection {
     pub(super) fn of_listener(listener: &ListenerOptions) -> Self {
         let mut all = vec![(listener.tcp.is_some_and(|tcp| tcp.private), "private access")];
         if let Some(rule) = &listener.rule {
-            let has_all_networks = rule.networks.iter().any(|network| network.prefix_len() == 0);
             all.extend([
                 (matches!(rule.authentication, Authentication::Basic(_)), PASSWORD),
                 (matches!(rule.authentication, Authentication::Login(_)), LOGIN),
-                (!rule.networks.is_empty() && !has_all_networks, ALLOWED_NETWORKS),
+                (is_allowlist(&rule.networks), ALLOWED_NETWORKS),
                 (!rule.deny_networks.is_empty(), "denied networks"),
                 (!rule.methods.is_empty(), "allowed methods"),
                 (!rule.paths.is_empty(), "allowed paths"),

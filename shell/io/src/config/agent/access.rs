@@ -10,7 +10,7 @@ use crate::config::users::read_users_file;
 use crate::config::value::{flag, parse_long_duration};
 use pico_core::endpoints::{Authentication, Rule, Users};
 use pico_core::internal::passwords::add_user;
-use pico_core::internal::rules::{KEYS, Key, RestrictedPaths, RuleKeys, clean_user};
+use pico_core::internal::rules::{Inheritance, KEYS, Key, RestrictedPaths, RuleKeys, clean_user};
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -119,6 +119,8 @@ impl Agent {
         self.warnings.extend(warnings.map(|why| format!("{endpoint}: access.{why}")));
         let rule = keys.validate(endpoint.into(), users.is_some() || link.is_some(), false);
         let mut rule = rule.map_err(|why| why.to_string())?;
+        // A listener has only one rule, so rules that differ only in this are equal.
+        rule.inheritance = Inheritance::Off;
         if let Some(lifetime) = link {
             let link = self.links.create(endpoint, lifetime)?;
             rule.authentication = Authentication::Link(link.into());
@@ -171,6 +173,11 @@ impl ServiceAccess {
             ),
         }
         Ok(())
+    }
+
+    /// Makes all listeners that start from a clone of these keys share their lists of networks.
+    pub(super) fn share_networks(&mut self) {
+        self.keys.share_networks().expect("each network was checked when it was set");
     }
 
     /// Applies a listener's own `access` keys, each of which replaces the agent-wide value.

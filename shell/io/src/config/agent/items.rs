@@ -31,6 +31,7 @@ impl Agent {
         runnable: bool,
         errors: &mut ConfigErrors,
     ) {
+        self.defaults.access.share_networks();
         let mut reader = ItemReader {
             agent: self,
             layers,

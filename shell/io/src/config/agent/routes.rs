@@ -208,7 +208,7 @@ impl Agent {
     ) -> Result<(), String> {
         let listeners = [first, second].map(|index| &self.options.listeners[index]);
         let rules = listeners.map(|listener| listener.rule.as_ref());
-        let paths = rules.map(|rule| rule.map_or(&[][..], |rule| &rule.paths));
+        let paths = rules.map(|rule| rule.map_or(&[][..], |rule| &*rule.paths));
         let methods = rules.map(|rule| rule.map_or(&[][..], |rule| &rule.methods));
         let prefixes = listeners.map(|listener| -> Vec<_> {
             listener.routes.iter().map(|route| &route.prefix).collect()

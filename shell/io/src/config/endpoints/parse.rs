@@ -95,29 +95,21 @@ impl Parsed {
                 rules[*index].authentication = Authentication::Basic(file.users().clone());
             }
         }
-        // For each rule with allowlist files, whether all of them have loaded.
-        let mut allowlists = BTreeMap::<usize, Vec<_>>::new();
+        let mut closed = Vec::new();
         for ((purpose, _), list) in &self.network_files {
+            let set = list.networks.get();
             for index in &list.rule_indexes {
-                if *purpose == Purpose::Deny {
-                    rules[*index].deny_networks.push(list.networks.get());
-                } else {
-                    allowlists.entry(*index).or_default().push(&list.networks);
+                match purpose {
+                    Purpose::Allow => rules[*index].networks.push(set.clone()),
+                    Purpose::Deny => rules[*index].deny_networks.push(set.clone()),
                 }
             }
+            if *purpose == Purpose::Allow && !list.networks.has_loaded() {
+                closed.extend_from_slice(&list.rule_indexes);
+            }
         }
-        for (index, files) in allowlists {
-            let rule = &mut rules[index];
-            let mut networks = std::mem::take(&mut rule.networks);
-            for file in &files {
-                networks.extend(file.get().networks());
-            }
-            let have_loaded = files.iter().all(|file| file.has_loaded());
-            networks.retain(|network| have_loaded && *network != NOBODY);
-            if networks.is_empty() {
-                networks.push(NOBODY);
-            }
-            rule.networks = NetworkSet::new(networks).networks().to_vec();
+        for index in closed {
+            rules[index].networks = vec![NetworkSet::default()];
         }
         Rules::new(rules, self.hosts.clone())
     }
@@ -341,6 +333,16 @@ mod tests {
     fn final_dot_of_an_endpoint_is_ignored() {
         let rules = parsed("- endpoint: shop.\n  methods: get\n").unwrap();
         assert!(rules.of(&"shop".parse().unwrap()).is_some_and(|rule| rule.needs_http()));
+    }
+
+    #[test]
+    fn rules_share_the_networks_of_a_file() {
+        let text = "- {endpoint: a, networks-file: list, networks: 10.0.0.1}\n\
+                    - {endpoint: b, networks-file: list}\n";
+        let files = vec![("/list".into(), "192.0.2.0/24".into())];
+        let rules = crate::sys::draft::with_files(files, || parsed(text)).unwrap();
+        let lists: Vec<_> = rules.file().map(|rule| rule.networks[1].networks()).collect();
+        assert!(lists[0].len() == 1 && std::ptr::eq(lists[0], lists[1]));
     }
 
     #[test]

@@ -267,9 +267,9 @@ pub(super) fn rules(allow: &[&str]) -> Arc<Rules> {
     let rule = |endpoint| Rule::new(EndpointPattern::parse(endpoint).unwrap(), login.clone());
     let mut hosts = Hosts::default();
     hosts.add(CUSTOM, &"app".parse().unwrap()).unwrap();
-    let public_paths = ["/hooks/*", "/pico/*"].map(|it| PathPattern::parse(it).unwrap()).into();
+    let public_paths = ["/hooks/*", "/pico/*"].map(|path| PathPattern::parse(path).unwrap());
     let mut open = rule("app");
-    open.public_paths = public_paths;
+    open.public_paths = public_paths.into_iter().collect();
     open.cors_preflight = true;
     Arc::new(Rules::new(vec![open, rule("wiki")], hosts))
 }

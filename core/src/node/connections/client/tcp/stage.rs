@@ -36,7 +36,7 @@ impl Stage {
         let may_be_check = info.server_name.is_none()
             && !info.is_udp
             && info.proxy.is_none_or(|proxy| proxy.ip().to_canonical() == peer)
-            && client.admission.config.is_layer4_proxy(peer);
+            && client.admission.proxies().is_layer4_proxy(peer);
         let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         let request = Box::new(TcpRequest::direct(transport, endpoint, needs_declaration));
         if may_be_check {

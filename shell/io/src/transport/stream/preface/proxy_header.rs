@@ -1,7 +1,7 @@
 //! The preface that reads a PROXY protocol header (`spec/tls.md`).
 
 use super::{ConnectionMetadata, Preface, Rejection, Verdict};
-use ipnet::IpNet;
+use pico_core::endpoints::NetworkSet;
 use pico_core::internal::proxy_protocol::{Error, HEADER_MAX, ParseResult, parse};
 
 /// The ports on which connections start with a PROXY protocol header.
@@ -20,12 +20,12 @@ pub struct ProxyProtocol {
 #[derive(Debug)]
 pub(crate) struct ProxyHeader {
     port: &'static str,
-    trusted: Vec<IpNet>,
+    trusted: NetworkSet,
 }
 
 impl ProxyHeader {
     /// Creates the preface for the port that the log calls `port`.
-    pub(crate) const fn new(port: &'static str, trusted: Vec<IpNet>) -> Self {
+    pub(crate) const fn new(port: &'static str, trusted: NetworkSet) -> Self {
         Self { port, trusted }
     }
 
@@ -35,8 +35,7 @@ impl ProxyHeader {
     }
 
     fn trusts(&self, facts: &ConnectionMetadata) -> bool {
-        let peer = facts.peer.ip().to_canonical();
-        self.trusted.iter().any(|network| network.contains(&peer))
+        self.trusted.contains(facts.peer.ip().to_canonical())
     }
 
     const fn rejection(&self, (reason, hint): (&'static str, &'static str)) -> Rejection {
