@@ -4,7 +4,7 @@ use crate::parse::text::{decode, invisible_char_name};
 use crate::sys::file_watch::read_complete;
 use crate::sys::reload::{Reloadable, read};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use pico_core::internal::rules::{NetworkSet, parse_network};
+use pico_core::internal::rules::{NOBODY, NetworkSet, parse_network};
 use std::path::{Path, PathBuf};
 
 /// What a file does to the addresses that it lists.
@@ -17,7 +17,7 @@ pub(super) enum Purpose {
 /// Loads a file of networks. If the file is broken, also returns the error. Until the file loads, a
 /// denylist then has every address, and an allowlist has none.
 pub(super) fn open(file: PathBuf, purpose: Purpose) -> (Reloadable<NetworkSet>, Option<String>) {
-    let load = move |file: &Path| parse(&decode(&read_complete(file)?)?, purpose);
+    let load = move |file: &Path| parse(&decode(read_complete(file)?)?, purpose);
     let fallback = match purpose {
         Purpose::Allow => Vec::new(),
         Purpose::Deny => vec![Ipv4Net::default().into(), Ipv6Net::default().into()],
@@ -25,7 +25,7 @@ pub(super) fn open(file: PathBuf, purpose: Purpose) -> (Reloadable<NetworkSet>, 
     let (list, error) = Reloadable::from_file_or(file.clone(), load, NetworkSet::new(fallback));
     // During an attack, fail2ban appends so often that the file never counts as complete.
     if purpose == Purpose::Deny {
-        list.set_tightener(move |bans| add_bans(&bans, &decode(&read(&file).ok()?).ok()?));
+        list.set_tightener(move |bans| add_bans(&bans, &decode(read(&file).ok()?).ok()?));
     }
     (list, error)
 }
@@ -39,26 +39,41 @@ fn add_bans(bans: &NetworkSet, text: &str) -> Option<NetworkSet> {
 }
 
 fn parse(text: &str, purpose: Purpose) -> Result<NetworkSet, String> {
-    let mut networks = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        // A lone carriage return ends a comment too.
-        for entry in line.split('\r').filter_map(|part| part.split(['#', ';']).next()) {
-            let mut items: Vec<_> =
-                entry.split([',', ' ', '\t']).filter(|item| !item.is_empty()).collect();
-            // Some published denylists count the reports of each address in a last column.
-            let has_count = purpose == Purpose::Deny && items.len() > 1;
-            items.pop_if(|last| has_count && last.bytes().all(|byte| byte.is_ascii_digit()));
-            for item in items {
-                networks.push(
-                    parse_item(item, purpose).map_err(|why| format!("line {number}: {why}"))?,
-                );
-            }
+    // Counting first is fast, and needs no memory beside that of the text.
+    let count = entries(text, purpose).take(NETWORKS_MAX + 1).count();
+    if count > NETWORKS_MAX {
+        return Err(format!(
+            "expected at most {NETWORKS_MAX} networks; merge adjacent networks, or split a rule's \
+             list into several files"
+        ));
+    }
+    let mut networks = Vec::with_capacity(count);
+    for (line, entry) in entries(text, purpose) {
+        let network = parse_item(entry, purpose).map_err(|why| format!("line {line}: {why}"))?;
+        if purpose == Purpose::Deny || network != NOBODY {
+            networks.push(network);
         }
     }
-    if networks.len() > NETWORKS_MAX {
-        return Err(format!("expected at most {NETWORKS_MAX} networks, not {}", networks.len()));
-    }
     Ok(NetworkSet::new(networks))
+}
+
+/// Iterates over the entries of a file, each with the number of its line.
+fn entries(text: &str, purpose: Purpose) -> impl Iterator<Item = (usize, &str)> {
+    let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty());
+    lines.flat_map(move |(number, line)| {
+        // A lone carriage return ends a comment too.
+        let parts = line.split('\r').filter_map(|part| part.split(['#', ';']).next());
+        let parts =
+            parts.map(move |part| if purpose == Purpose::Deny { strip_count(part) } else { part });
+        let entries = parts.flat_map(|part| part.split(SEPARATORS));
+        entries.filter(|entry| !entry.is_empty()).map(move |entry| (number, entry))
+    })
+}
+
+/// Removes the last column in which some published denylists count the reports of each address.
+fn strip_count(line: &str) -> &str {
+    let rest = line.trim_matches(SEPARATORS).trim_end_matches(|c: char| c.is_ascii_digit());
+    if rest.ends_with(SEPARATORS) { rest } else { line }
 }
 
 fn parse_item(item: &str, purpose: Purpose) -> Result<IpNet, String> {
@@ -88,7 +103,10 @@ fn describe_invalid_entry(entry: &str) -> String {
     }
 }
 
-const NETWORKS_MAX: usize = 200_000;
+const SEPARATORS: [char; 3] = [',', ' ', '\t'];
+/// The maximum number of entries in one file, which then take 18 MB. Published ban lists have
+/// over 200,000.
+const NETWORKS_MAX: usize = 1_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -118,8 +136,13 @@ mod tests {
         assert_eq!(parse("# a list\r192.0.2.7\r"), Ok(set(&["192.0.2.7"])));
         assert_eq!(parse(""), Ok(set(&[])));
         assert!(parse("10.0.0.0/8\n<html>").unwrap_err().starts_with("line 2: "));
-        assert!(parse(&"::1\n".repeat(NETWORKS_MAX)).is_ok());
-        assert!(parse(&"::1\n".repeat(NETWORKS_MAX + 1)).is_err());
+    }
+
+    #[test]
+    fn file_beyond_the_limit_is_refused_before_it_is_parsed() {
+        let error = |count| parse(&"x,".repeat(count)).unwrap_err();
+        assert!(error(NETWORKS_MAX).starts_with("line 1: "));
+        assert!(error(NETWORKS_MAX + 1).contains("several files"));
     }
 
     #[test]
