@@ -3,6 +3,7 @@
 use crate::access::auth::Token;
 use crate::access::auth::invite::{TENANT_API_PREFIX, contains_invite};
 use crate::access::auth::principal::TokenError;
+use crate::access::endpoints::path_of;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -12,6 +13,7 @@ use crate::cluster::management::token::is_credential;
 use crate::interface::host::Port;
 use crate::node::api::admin::routes::{Route, is_for_tenants, route};
 use crate::node::api::admin::{Caller, Request};
+use crate::node::api::management::rules;
 use crate::node::connections::admit::Admission;
 use crate::node::connections::check::Decision;
 use crate::node::model::status::AdminPage;
@@ -217,7 +219,11 @@ impl IncomingRequest {
     }
 
     fn refuse_body(&self) -> NextStep {
-        let why = format!("the request body is larger than {} bytes", self.body_max);
+        let why = if path_of(&self.request.head).is_some_and(|path| path.starts_with(b"/rules/")) {
+            rules::TOO_LARGE_MESSAGE.into()
+        } else {
+            format!("the request body is larger than {} bytes", self.body_max)
+        };
         let json = local_response::error_body(&why, "body_too_large", "");
         NextStep::Reply(local_response::json(413, json.as_bytes()))
     }

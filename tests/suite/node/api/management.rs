@@ -100,10 +100,15 @@ fn invalid_input_names_the_field_and_changes_nothing() {
 }
 
 #[test]
-fn list_that_exceeds_a_request_is_referred_to_a_file() {
-    let body = serde_json::json!({ "networks": vec!["192.0.2.0/24"; 5_000] }).to_string();
-    let (status, error) = call(&mut node(0), "PUT /rules/shop", &body);
-    assert!(status == 400 && error.to_string().contains("networks-file"), "{error}");
+fn list_that_exceeds_a_rule_is_referred_to_a_file() {
+    let rig = &mut node(0);
+    for (count, expected) in [(900, 201), (1_500, 400), (5_000, 400)] {
+        let networks = (0..count).map(|at| format!("10.{}.{}.0/24", at / 256, at % 256));
+        let body = serde_json::json!({ "networks": networks.collect::<Vec<_>>() }).to_string();
+        let (status, reply) = call(rig, "PUT /rules/shop", &body);
+        let has_advice = ["16 KiB", "networks-file"].map(|text| reply.to_string().contains(text));
+        assert_eq!((status, has_advice), (expected, [expected == 400; 2]), "{reply}");
+    }
 }
 
 #[test]

@@ -434,7 +434,8 @@ fn http2_streams_are_authorized_separately_and_their_buffers_are_bounded() {
     rig.receive(at, &frame(0, 1, 1, b"{}"));
     assert!(rig.text(at).contains("acme-1"));
     (0..5).for_each(|_| rig.receive(at, &frame(0, 0, 3, &[b' '; 14_000])));
-    assert!(rig.text(at).contains("body_too_large"));
+    let refusal = rig.text(at);
+    assert!(refusal.contains("body_too_large") && refusal.contains("networks-file"), "{refusal}");
     ok(rig, "DELETE /tenants/acme", "");
     rig.receive(at, &frame(0, 1, 5, b"{}"));
     assert!(rig.text(at).contains("unauthenticated"));

@@ -17,13 +17,7 @@ impl Body {
     /// Parses a body. An empty body is an object without fields.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, Error> {
         if bytes.len() > BODY_MAX_BYTES {
-            return Err(Error::invalid(
-                "body",
-                format!(
-                    "expected at most {BODY_MAX_BYTES} bytes; a long list of networks belongs in a \
-                 networks-file or deny-networks-file of proxy.endpoints-file"
-                ),
-            ));
+            return Err(Error::invalid("body", format!("expected at most {BODY_MAX_BYTES} bytes")));
         }
         // Windows PowerShell writes a byte order mark.
         let json = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
@@ -169,4 +163,4 @@ const READ_ONLY_FIELDS: [&str; 7] = [
     "access_changes",
     "access_changes_total",
 ];
-const BODY_MAX_BYTES: usize = 64 << 10;
+pub(super) const BODY_MAX_BYTES: usize = 64 << 10;

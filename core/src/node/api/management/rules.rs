@@ -1,5 +1,6 @@
 //! The routes under `/rules`.
 
+use super::body::BODY_MAX_BYTES;
 use super::filter::Filter;
 use super::transaction::{common_fields, to_json_fields};
 use super::{Body, Error, Output, Transaction, names, rule_effects, users};
@@ -46,6 +47,9 @@ pub(in crate::node) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
         return Err(Error::invalid("endpoint", format!("expected {id}, not its host name")));
     }
     tx.check_preconditions(&entry)?;
+    if tx.request.body.len() > BODY_MAX_BYTES {
+        return Err(Error::invalid("body", TOO_LARGE_MESSAGE));
+    }
     let current = tx.is_patch().then(|| patch_base_fields(tx, key, &entry)).transpose()?;
     let mut body = tx.body(&current)?;
     if let Some(field) = body.null_field().filter(|_| !tx.is_patch()) {
@@ -181,7 +185,12 @@ fn parse(
     users: Option<BTreeMap<String, String>>,
     current: Option<&RuleKeys>,
 ) -> Result<RuleKeys, Error> {
-    for (field, fix) in [("hosts", "use PUT /domains/NAME"), ("users-file", "list them in users")] {
+    for (field, fix) in [
+        ("hosts", "use PUT /domains/NAME"),
+        ("users-file", "list them in users"),
+        ("networks-file", "list them in networks"),
+        ("deny-networks-file", "list them in deny-networks"),
+    ] {
         if body.has(field) {
             return Err(Error::invalid(field, format!("exists only in the endpoints file; {fix}")));
         }
@@ -194,7 +203,8 @@ fn parse(
     }
     let stored = to_json_fields(&current);
     for key in KEYS {
-        let stored = stored.get(key.name).and_then(Value::as_array);
+        let stored = stored.get(key.name).and_then(Value::as_array).into_iter().flatten();
+        let stored: BTreeSet<_> = stored.filter_map(Value::as_str).collect();
         let items = match key.placeholder() {
             Some(_) => body.take_list_or(key.name, key.empty_list_error())?,
             None => Vec::from_iter(
@@ -203,7 +213,7 @@ fn parse(
         };
         for item in items {
             // A client that changes one key sends the others back.
-            let is_stored = stored.is_some_and(|all| all.iter().any(|known| *known == item));
+            let is_stored = stored.contains(item.as_str());
             let read = if is_stored { Key::set_lenient } else { Key::set };
             read(key, &mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
         }
@@ -282,6 +292,10 @@ fn to_api(
 
 /// The first version whose rules can list users, and require a token that the port does not.
 const TOKEN_RULES_VERSION: [u32; 3] = [0, 2, 0];
+/// The error for a rule that exceeds the size of a record, however large its request is.
+pub(in crate::node) const TOO_LARGE_MESSAGE: &str = "the rule exceeds 16 KiB, which holds about \
+    900 networks; a longer list belongs in a networks-file, deny-networks-file or users-file of the \
+    server's proxy.endpoints-file";
 const NO_PROVIDER_MESSAGE: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
 const CLOSED_MESSAGE: &str = "this rule admits nobody, because the tenant that took over its name \
     was deleted; set its users or its access again, or delete it";

@@ -372,11 +372,17 @@ impl<'a> Transaction<'a> {
     ) -> Result<(), Error> {
         entry.seen.advance(self.writer_id);
         let value = entry.encode();
-        // Deeply nested metadata can exceed the parser's depth limit once it is part of an entry.
-        if value.len() > OBJECT_MAX_BYTES || serde_json::from_slice::<Value>(&value).is_err() {
-            let why =
-                format!("the object exceeds {OBJECT_MAX_BYTES} bytes or is nested too deeply");
+        if value.len() > OBJECT_MAX_BYTES {
+            let why = if T::KIND == Kind::RULE {
+                super::rules::TOO_LARGE_MESSAGE.into()
+            } else {
+                format!("the object exceeds {OBJECT_MAX_BYTES} bytes")
+            };
             return Err(Error::invalid("body", why));
+        }
+        // Deeply nested metadata can exceed the parser's depth limit once it is part of an entry.
+        if serde_json::from_slice::<Value>(&value).is_err() {
+            return Err(Error::invalid("body", "the object is nested too deeply"));
         }
         let written = self.records.put(T::KIND, key.as_bytes(), &value, expires);
         written.map_err(|why| Error::new(409, "limit_reached", format!("{why}")))?;
