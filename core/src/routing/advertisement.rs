@@ -47,6 +47,8 @@ pub struct Advertisement {
     pub(crate) distance: AgentDistance,
     /// The widest declaration of the agents (`spec/precedence.md`).
     pub(crate) declaration: Option<Declaration>,
+    /// Whether a node with a declaration also has a tunnel without one, which can be outranked.
+    pub(crate) has_undeclared: bool,
     /// The strongest protection of a node's agents, or `Unspecified` if the node only has outranked
     /// agents (`spec/precedence.md`). Precedence determines it, so a single tunnel has none.
     pub(crate) protection: Option<Protection>,
@@ -126,6 +128,7 @@ impl Advertisement {
             is_moving: state.is_moving,
             distance: state.distance,
             declaration: state.declaration,
+            has_undeclared: false,
             has_colleagues: state.has_colleagues,
             protection: None,
             roles: role.is_special().then_some(roles),
@@ -235,6 +238,7 @@ mod tests {
             is_moving: false,
             distance: AgentDistance(4),
             declaration: Some(Declaration::Public),
+            has_undeclared: false,
             has_colleagues: false,
             protection: None,
             roles: None,

@@ -467,7 +467,10 @@ impl Routing {
     /// Updates this node's directory after a change of its tunnels for an endpoint.
     fn advertise(&mut self, now: Instant, key: &RouteKey) {
         let tunnels = count_local(self.routes().upstreams(key));
-        let advertisement = self.table.own_advertisement(key, self.precedence.own_protection(key));
+        let mut advertisement =
+            self.table.own_advertisement(key, self.precedence.own_protection(key));
+        advertisement.has_undeclared = advertisement.declaration.is_some()
+            && self.precedence.has_undeclared_tunnel(key, self.table.routes());
         let entries = [
             DirectoryEntry::Route(key.clone(), tunnels),
             DirectoryEntry::Advertisement(key.clone(), advertisement),

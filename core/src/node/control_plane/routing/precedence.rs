@@ -244,6 +244,14 @@ impl Precedence {
         self.own_protection.get(key).copied()
     }
 
+    /// Returns whether a local tunnel without a declaration can have calls for an endpoint.
+    pub(super) fn has_undeclared_tunnel(&self, key: &RouteKey, routes: &Routes) -> bool {
+        self.targets(key, routes).into_iter().any(|(target, _)| {
+            !target.is_remote()
+                && self.state(target).is_none_or(|state| state.declaration.is_none())
+        })
+    }
+
     pub(super) fn is_outranked(&self, key: &RouteKey, target: Target) -> bool {
         self.outrank_cause(key, target).is_some()
     }

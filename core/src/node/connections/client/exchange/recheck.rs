@@ -8,6 +8,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::node::connections::admit::Refusal;
 use crate::node::connections::client::Client;
+use crate::node::connections::declarations::Declarations;
 use crate::node::model::login::Error;
 use crate::routing::EndpointId;
 
@@ -16,6 +17,7 @@ impl Exchange {
     pub(in crate::node::connections::client) fn recheck_access(
         &mut self,
         client: &mut Client,
+        declarations: &mut Declarations,
     ) -> bool {
         // `start_verified_call` checks such a request once its credentials are known.
         if self.request.suspended.is_some() {
@@ -36,7 +38,16 @@ impl Exchange {
         }
         let rule = client.admission.rule(&key.id, self.request.connect_method.is_some());
         let rule = rule.as_ref();
-        let Err(cause) = admitted.recheck(rule, self.recheck_context(client, rule)) else {
+        let context = self.recheck_context(client, rule);
+        let mut result = admitted.recheck(rule, context);
+        if matches!(result, Err(Withdrawal::Grant))
+            && let Some(target) = call.record.target.filter(|_| call.is_in_flight())
+            && let Some(routes) = client.admission.routes.upgrade()
+            && declarations.depend_on(&routes, key, target)
+        {
+            result = admitted.recheck(rule, RecheckContext { requires_grant: false, ..context });
+        }
+        let Err(cause) = result else {
             self.request.is_restricted |= rule.is_some_and(EffectiveRule::has_private_allowlist);
             return false;
         };
@@ -47,7 +58,8 @@ impl Exchange {
 
     /// Starts a call that has waited for its credentials, while the rules may have changed.
     pub(super) fn start_verified_call(&mut self, client: &mut Client, call: UnadmittedCall) {
-        if !self.recheck_access(client) {
+        // The call has no target yet, so it cannot depend on a declaration.
+        if !self.recheck_access(client, &mut Declarations::default()) {
             self.start_call(client, call);
         }
     }
