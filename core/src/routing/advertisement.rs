@@ -6,11 +6,13 @@
 //! holds the advertisements of local tunnels and of other nodes alike.
 
 use super::distance::AgentDistance;
+use crate::basics::prelude::*;
+use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{Declaration, Protection, Restriction, SharingTerms};
 use crate::protocols::replica::{Replica, ReplicaRole};
 
 /// What a tunnel's agent has stated, and what the node has observed about that agent.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct TunnelState {
     /// Whether the agent is paused, or its service is unhealthy.
@@ -23,7 +25,8 @@ pub struct TunnelState {
     pub(crate) declaration: Option<Declaration>,
     /// The agent's own restrictions, as the bits of its latest ACCESS frame.
     pub(crate) restrictions: u16,
-    pub(crate) sharing: SharingTerms,
+    /// Set only if the agent has named its machine or its run.
+    pub(crate) sharing: Option<Arc<SharingTerms>>,
     /// Identifies the agent's process, which can have several tunnels.
     pub(crate) instance: Option<u64>,
     /// The agent's listener, if the agent has stated it.
@@ -105,6 +108,14 @@ impl TunnelState {
         }
     }
 
+    pub(crate) fn machine(&self) -> Option<u64> {
+        self.sharing.as_ref()?.machine
+    }
+
+    pub(crate) fn run(&self) -> Option<AgentRun> {
+        self.sharing.as_ref()?.run
+    }
+
     pub(crate) fn role(&self) -> ReplicaRole {
         self.replica.map(|replica| replica.role).unwrap_or_default()
     }
@@ -114,7 +125,7 @@ impl TunnelState {
         self.wants_access_reports
             || self.protection != Protection::Unspecified
             || self.declaration.is_some()
-            || self.sharing.machine.is_some()
+            || self.machine().is_some()
     }
 }
 

@@ -34,7 +34,7 @@ pub(in crate::node) use endpoint::{Refusal, check_path_and_method, is_own_machin
 pub(in crate::node) use forwarded::EntryChecks;
 use http::Method;
 pub(in crate::node) use login::{LoginRoute, Visitor};
-pub(in crate::node) use registration::{AdmittedRegistration, AgentOrigin};
+pub(in crate::node) use registration::{AdmittedRegistration, AgentOrigin, Arrival};
 pub(in crate::node) use tcp::{ConnectMethod, TcpRequest};
 
 /// The per-connection state that determines whether requests are accepted: limits, drain status and

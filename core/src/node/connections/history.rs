@@ -56,12 +56,12 @@ impl AdmittedRegistration {
     ) -> Option<Action> {
         let refusal = Refusal {
             endpoint: self.key.id.clone(),
-            address: self.origin.address,
-            instance: self.origin.agent_report.instance,
+            address: self.arrival.address,
+            instance: self.arrival.agent_report.instance,
             token: token.cloned(),
             reason,
             cause,
-            on_proxy_port: self.origin.on_proxy_port,
+            on_proxy_port: self.arrival.on_proxy_port,
         };
         self.shortcut.is_none().then(|| Report::Refused(refusal).into())
     }

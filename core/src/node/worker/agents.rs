@@ -25,11 +25,9 @@ impl Worker {
         let count = self.conns.len();
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
-        self.accepted_count += 1;
         let now = self.io.now();
         let (peer, http) = client.take_parts();
-        let seed = self.io.seed.fork_at("upstream", self.accepted_count);
-        let mut agent = AgentConnection::new(now, peer, seed, admission);
+        let mut agent = AgentConnection::new(now, peer, admission);
         agent.needs_room_check = self.limiter.begin_handshake(&self.io, conn, count);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));

@@ -118,8 +118,6 @@ pub struct Worker {
     unsent_bodies: BTreeMap<CallId, Box<UnsentBody>>,
     /// The RNG for load balancing, and for the IDs of client connections.
     rng: Rng,
-    /// The number of accepted connections, which gives each of them its own seed.
-    accepted_count: u64,
     /// The facts about the connection that the driver reports next.
     next_connection_info: Option<(ConnId, Box<ConnectionInfo>)>,
     /// When idle connections must release their outdated registries.
@@ -158,7 +156,6 @@ impl Worker {
             admin_requests: OpenRequests::default(),
             unsent_bodies: BTreeMap::new(),
             rng: io.seed.fork("dice").into_rng(),
-            accepted_count: 0,
             next_connection_info: None,
             next_registry_sweep: None,
             io,

@@ -41,7 +41,6 @@ impl Worker {
                 return self.io.actions.push_back(Action::Close(conn));
             }
         };
-        self.accepted_count += 1;
         self.reporter.count(Count::Accepted(port));
         let mut admission = Admission::new(full, &self.io.config, &self.io.snapshot);
         admission.is_peer_local = is_own_machine(peer.ip(), info.local);
@@ -231,8 +230,7 @@ impl Worker {
                 }
             }
             Port::Upstream => {
-                let seed = self.io.seed.fork_at("upstream", self.accepted_count);
-                let mut agent = AgentConnection::new(now, peer, seed, admission);
+                let mut agent = AgentConnection::new(now, peer, admission);
                 agent.needs_room_check =
                     self.limiter.begin_handshake(&self.io, conn, self.conns.len() + 1);
                 Kind::Agent(Box::new(agent))
@@ -247,10 +245,7 @@ impl Worker {
                 );
                 Kind::Admin(Box::new(admin))
             }
-            Port::Gossip => {
-                let seed = self.io.seed.fork_at("relay", self.accepted_count);
-                Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission)))
-            }
+            Port::Gossip => Kind::Inbound(Box::new(InboundLink::new(now, me, peer, admission))),
         }
     }
 

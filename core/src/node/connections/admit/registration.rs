@@ -30,28 +30,40 @@ pub(in crate::node) struct AdmittedRegistration {
     pub(in crate::node) token: Option<(Token, Access)>,
     /// The shortcut that the agent has been granted, if any.
     pub(in crate::node) shortcut: Option<ShortcutHeader>,
+    pub(in crate::node) arrival: Arrival,
     pub(in crate::node) origin: AgentOrigin,
 }
 
-/// Where an agent's registration comes from, and what the agent states in it.
+/// The facts about a registration that are needed only until the history has recorded them.
 #[derive(Debug)]
-pub(in crate::node) struct AgentOrigin {
+pub(in crate::node) struct Arrival {
     /// The agent's address, which a trusted proxy may have supplied.
     pub(in crate::node) address: IpAddr,
     pub(in crate::node) on_proxy_port: bool,
     pub(in crate::node) agent_report: AgentReport,
+}
+
+/// What an agent states in its registration.
+#[derive(Debug)]
+pub(in crate::node) struct AgentOrigin {
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(in crate::node) private: bool,
     /// The other users whom a private tunnel accepts.
     pub(in crate::node) colleagues: Option<Box<Colleagues>>,
-    /// The digest of the listener's key, which the tickets of its TCP connections name.
-    pub(in crate::node) listener_digest: Option<Digest>,
-    /// How long the agent had been running when it registered.
-    pub(in crate::node) uptime: Option<Duration>,
+    pub(in crate::node) resumption: Option<Box<ResumptionTerms>>,
     /// Whether the agent may receive the calls that the entry node has not checked.
     pub(in crate::node) is_declared: bool,
     /// The tunnel's state, which starts with what the handshake states.
     pub(in crate::node) state: TunnelState,
+}
+
+/// What the agent of a TCP endpoint states so that its connections can be resumed.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(in crate::node) struct ResumptionTerms {
+    /// The digest of the listener's key, which the tickets of its TCP connections name.
+    pub(in crate::node) listener_digest: Option<Digest>,
+    /// How long the agent had been running when it registered.
+    pub(in crate::node) uptime: Option<Duration>,
 }
 
 impl Admission {
@@ -113,29 +125,35 @@ impl Admission {
         let declaration = Declaration::from_headers(&request.head.fields, is_http);
         let agent_report = AgentReport::read(&request.head.fields);
         let colleagues = Colleagues::from_headers(&request.head.fields).filter(|_| is_private);
+        let sharing = SharingTerms::from_headers(&request.head.fields);
         let state = TunnelState {
             has_colleagues: colleagues.is_some(),
             protection,
             declaration,
-            sharing: SharingTerms::from_headers(&request.head.fields),
+            sharing: (sharing.machine.is_some() || sharing.run.is_some()).then(|| sharing.into()),
             instance: agent_report.instance,
             replica: Replica::from_headers(&request.head.fields),
             wants_access_reports,
             ..TunnelState::default()
         };
-        let origin = AgentOrigin {
+        let arrival = Arrival {
             address: self.proxies().client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
             agent_report,
-            private: is_private,
-            colleagues: colleagues.map(Box::new),
+        };
+        let resumption = ResumptionTerms {
             listener_digest: Secret::from_headers(&request.head.fields).map(Secret::digest),
             uptime: DurationHeaderName::Uptime.read(&request.head.fields),
+        };
+        let origin = AgentOrigin {
+            private: is_private,
+            colleagues: colleagues.map(Box::new),
+            resumption: (resumption != ResumptionTerms::default()).then(|| resumption.into()),
             is_declared: protection >= Protection::Password
                 || declaration.is_some_and(|declaration| declaration.admits_unchecked(is_http)),
             state,
         };
-        Ok(AdmittedRegistration { key, response, token: None, shortcut, origin })
+        Ok(AdmittedRegistration { key, response, token: None, shortcut, arrival, origin })
     }
 }
 

@@ -23,7 +23,6 @@ use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::seed::Seed;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
@@ -47,7 +46,7 @@ use udp_streams::UdpStreams;
 /// The server side of an agent's connection.
 #[derive(Debug)]
 pub(in crate::node) struct AgentConnection {
-    stage: Stage<ServerHandshake, CallId>,
+    stage: Stage<Box<ServerHandshake>, CallId>,
     /// The registration that is waiting for token verification or a quota decision.
     pending_check: Option<Box<PendingCheck>>,
     /// The tunnel's registration, once the handshake has been accepted.
@@ -60,9 +59,11 @@ pub(in crate::node) struct AgentConnection {
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
-    seed: Seed,
     admission: Admission,
 }
+
+// Every idle tunnel has one. The limit is a size class of the allocator.
+const _: () = assert!(size_of::<AgentConnection>() <= 256);
 
 /// The decision that an agent's registration is waiting for.
 #[derive(Debug)]
@@ -75,12 +76,7 @@ enum PendingCheck {
 
 impl AgentConnection {
     /// Creates the state for a newly accepted connection.
-    pub(in crate::node) fn new(
-        now: Instant,
-        peer: SocketAddr,
-        seed: Seed,
-        admission: Admission,
-    ) -> Self {
+    pub(in crate::node) fn new(now: Instant, peer: SocketAddr, admission: Admission) -> Self {
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
             pending_check: None,
@@ -92,7 +88,6 @@ impl AgentConnection {
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
-            seed,
             admission,
         }
     }

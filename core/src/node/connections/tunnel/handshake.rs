@@ -23,10 +23,11 @@ use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, stage::Handshake};
 use crate::proxy::local_response::Reply;
 
-/// An accepted connection that has not been upgraded to a tunnel.
+/// An accepted connection that has not been upgraded to a tunnel. The handshake is always boxed, so
+/// that an open tunnel has no space reserved for it.
 #[derive(Debug)]
 pub(super) struct ServerHandshake {
-    http: Box<http1::Machine>,
+    http: http1::Machine,
     /// Another node's query, and the part of its body received so far.
     query: Option<Box<(PeerQuery, BytesMut)>>,
     /// The deadline for answering a query. Set only on connections that have sent one.
@@ -55,20 +56,20 @@ pub(super) enum Event {
 
 impl ServerHandshake {
     /// Creates the handshake for a newly accepted connection.
-    pub(super) fn new(now: Instant, limits: &Arc<Limits>) -> Self {
+    pub(super) fn new(now: Instant, limits: &Arc<Limits>) -> Box<Self> {
         Self::from_http(now, http1::Machine::new(now, Arc::clone(limits)), Arc::clone(limits))
     }
 
     /// Creates the handshake from the HTTP state machine of an existing connection.
-    pub(super) fn from_http(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Self {
-        Self {
-            http: Box::new(http),
+    pub(super) fn from_http(now: Instant, http: http1::Machine, limits: Arc<Limits>) -> Box<Self> {
+        Box::new(Self {
+            http,
             query: None,
             deadline: None,
             has_replied: false,
             accepted_at: now,
             limits,
-        }
+        })
     }
 
     /// If no request is in progress, reports the connection as inactive since it was accepted. That
@@ -174,13 +175,14 @@ impl ServerHandshake {
         now: Instant,
         answer: ResponseHead,
         me: &rpc::Identity,
-        seed: &Seed,
     ) -> tunnel::Machine<T> {
         self.http.handle(now, http1::Input::Respond { head: answer, end: false });
         let ended = self.http.has_received_fin();
         let (ahead, outbox) = self.http.into_raw();
         let role = rpc::Role::Acceptor;
-        let mut tunnel = tunnel::Machine::new(now, role, me, seed, self.limits, outbox);
+        // The seed is only for masking frames, which a server never does (RFC 6455, section 5.1).
+        let seed = Seed::from_u64(0);
+        let mut tunnel = tunnel::Machine::new(now, role, me, &seed, self.limits, outbox);
         if !ahead.is_empty() {
             tunnel.handle(now, tunnel::Input::Received(ahead));
         }
@@ -191,7 +193,7 @@ impl ServerHandshake {
     }
 }
 
-impl Handshake for ServerHandshake {
+impl Handshake for Box<ServerHandshake> {
     fn on_socket_event(&mut self, now: Instant, event: host::Event) {
         self.http.handle(now, event.into());
     }

@@ -9,7 +9,6 @@ use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::memory::{Buffer, BufferOwner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::Event;
 use crate::node::connections::admit::{Admission, EntryChecks};
@@ -26,12 +25,11 @@ use crate::proxy::local_response::Reply;
 /// A connection from another node, which becomes a link or carries a single query.
 #[derive(Debug)]
 pub(in crate::node) struct InboundLink {
-    stage: Stage<ServerHandshake, CallId>,
+    stage: Stage<Box<ServerHandshake>, CallId>,
     relay: Relay,
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
-    seed: Seed,
     admission: Admission,
     /// Whether the peer has acknowledged this node's drain and will start no more calls.
     is_drain_acknowledged: bool,
@@ -45,7 +43,6 @@ impl InboundLink {
         now: Instant,
         (worker, conn): (WorkerId, ConnId),
         peer: SocketAddr,
-        seed: Seed,
         admission: Admission,
     ) -> Self {
         Self {
@@ -54,7 +51,6 @@ impl InboundLink {
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
-            seed,
             admission,
             is_drain_acknowledged: false,
             entry_node: None,
@@ -100,7 +96,7 @@ impl InboundLink {
         node::push_instance_id(&mut response.fields, config.instance_id);
         checked::mark(&mut response.fields, true);
         handshake.limits = super::link_limits(&config.limits);
-        let mut tunnel = handshake.into_tunnel(now, response, &config.identity(), &self.seed);
+        let mut tunnel = handshake.into_tunnel(now, response, &config.identity());
         tunnel.set_accounting(rpc::Accounting::Link(config.memory.clone()));
         self.stage = Stage::Open(Box::new(tunnel));
     }

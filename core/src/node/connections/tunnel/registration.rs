@@ -12,7 +12,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::cluster::management::Registry;
 use crate::interface::log_event::LogEvent;
-use crate::node::connections::admit::AgentOrigin;
+use crate::node::connections::admit::{AgentOrigin, Arrival};
 use crate::node::connections::connection::Action;
 use crate::node::model::access::Lease;
 use crate::protocols::head::Fields;
@@ -54,12 +54,17 @@ pub(super) struct Registration {
     pub(super) lease: Option<Box<(Token, Lease)>>,
     /// A replacement token that is being verified.
     pub(super) replacement_token: Option<Box<Token>>,
+    /// The facts that the history has not received yet.
+    pub(super) arrival: Option<Box<Arrival>>,
     pub(super) origin: AgentOrigin,
     /// Why the tunnel stops serving, if its reason for closing does not show that.
     pub(super) close_cause: Option<Cause>,
     /// The agent's latest access report, if it states that the endpoint is not published.
     pub(super) unpublished_report: Option<Box<(AccessReport, Throttle)>>,
 }
+
+// Every idle tunnel has one. The limit is a size class of the allocator.
+const _: () = assert!(size_of::<Registration>() <= 320);
 
 impl Registration {
     /// Returns the subject of the tunnel's token, or an empty string if unknown.
@@ -137,14 +142,13 @@ impl Registration {
         now: Instant,
         fields: &mut Fields,
     ) -> Result<(), Reason> {
+        let terms = self.origin.resumption.as_deref().copied().unwrap_or_default();
         if let Some(Request::Resume(ticket, _)) = Request::from_headers(fields)
-            && self.origin.listener_digest != Some(ticket.listener_digest)
+            && terms.listener_digest != Some(ticket.listener_digest)
         {
             // An agent that ran beside the connection's agent is a replica, and not its successor.
-            let uptime = self
-                .origin
-                .uptime
-                .map(|uptime| uptime.saturating_add(now.since(self.serving_since)));
+            let uptime =
+                terms.uptime.map(|uptime| uptime.saturating_add(now.since(self.serving_since)));
             let ages = uptime.zip(DurationHeaderName::Silence.read(fields));
             let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
             return Err(if is_successor {
@@ -153,7 +157,7 @@ impl Registration {
                 Reason::NotMine
             });
         }
-        if self.origin.listener_digest.is_none() {
+        if terms.listener_digest.is_none() {
             fields.retain_by_name(|name| name != rules::RESUME_HEADER.as_bytes());
         }
         Ok(())
@@ -175,7 +179,7 @@ impl Registration {
 
     /// Returns the action that reports the tunnel's state to the control plane.
     pub(super) fn state_report(&self) -> Action {
-        Action::ReportTunnelState(self.key.clone(), Box::new(self.origin.state))
+        Action::ReportTunnelState(self.key.clone(), Box::new(self.origin.state.clone()))
     }
 
     /// Returns the event to log when the tunnel starts serving.

@@ -50,7 +50,7 @@ pub(super) struct Link<'a> {
     pub(super) now: Instant,
     pub(super) peer: SocketAddr,
     pub(super) admission: &'a Admission,
-    pub(super) stage: &'a mut Stage<ServerHandshake, CallId>,
+    pub(super) stage: &'a mut Stage<Box<ServerHandshake>, CallId>,
     pub(super) actions: &'a mut VecDeque<Action>,
 }
 

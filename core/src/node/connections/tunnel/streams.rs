@@ -28,7 +28,36 @@ pub(super) struct Streams {
     /// only when a lookup needs them, because most callers send nothing after their request.
     last_indexed: StreamId,
     /// The calls that are waiting for a free stream, oldest first.
-    waiting: VecDeque<QueuedCall>,
+    waiting: Queue,
+}
+
+/// A queue that takes the space of one pointer while it is empty, as on most tunnels.
+#[derive(Default, Debug)]
+#[allow(clippy::box_collection, reason = "the box is smaller than an empty queue")]
+struct Queue(Option<Box<VecDeque<QueuedCall>>>);
+
+impl Queue {
+    fn push(&mut self, call: QueuedCall) {
+        self.0.get_or_insert_default().push_back(call);
+    }
+
+    /// Removes the call that `take` selects, and frees the queue if that was the last one.
+    fn remove(
+        &mut self,
+        take: impl FnOnce(&mut VecDeque<QueuedCall>) -> Option<QueuedCall>,
+    ) -> Option<QueuedCall> {
+        let call = take(self.0.as_deref_mut()?)?;
+        self.0.take_if(|calls| calls.is_empty());
+        Some(call)
+    }
+
+    fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedCall> {
+        self.0.as_deref_mut().into_iter().flatten()
+    }
+
+    fn len(&self) -> usize {
+        self.0.as_deref().map_or(0, VecDeque::len)
+    }
 }
 
 /// A call that is waiting for a free stream.
@@ -88,17 +117,13 @@ impl Streams {
         match event {
             StreamEvent::Request { .. } if self.waiting.len() >= capacity => return Some(event),
             StreamEvent::Request { .. } => {
-                self.waiting.push_back(QueuedCall {
-                    call,
-                    deadline,
-                    request: event,
-                    end_event: None,
-                });
+                self.waiting.push(QueuedCall { call, deadline, request: event, end_event: None });
             }
             StreamEvent::Reset(_) => {
-                let index = self.waiting.iter().position(|waiting| waiting.call == call);
-                index.and_then(|index| self.waiting.remove(index));
-                self.shrink_queue();
+                self.waiting.remove(|calls| {
+                    let index = calls.iter().position(|waiting| waiting.call == call)?;
+                    calls.remove(index)
+                });
             }
             StreamEvent::Data { .. } | StreamEvent::Trailers(_) => {
                 let mut waiting = self.waiting.iter_mut();
@@ -123,7 +148,7 @@ impl Streams {
 
     /// Returns whether any call is queued.
     pub(super) fn has_queued(&self) -> bool {
-        !self.waiting.is_empty()
+        self.waiting.0.is_some()
     }
 
     /// Returns the number of queued calls.
@@ -133,7 +158,7 @@ impl Streams {
 
     /// Returns whether a call is in flight or queued.
     pub(super) fn contains(&mut self, call: CallId) -> bool {
-        self.find(call).is_some() || self.waiting.iter().any(|waiting| waiting.call == call)
+        self.find(call).is_some() || self.waiting.iter_mut().any(|waiting| waiting.call == call)
     }
 
     /// Returns the call in flight that carries the connection of a ticket.
@@ -156,8 +181,8 @@ impl Streams {
     pub(super) fn pop_queued(
         &mut self,
     ) -> Option<(CallId, impl Iterator<Item = StreamEvent> + use<>)> {
-        let QueuedCall { call, request, end_event, .. } = self.waiting.pop_front()?;
-        self.shrink_queue();
+        let QueuedCall { call, request, end_event, .. } =
+            self.waiting.remove(VecDeque::pop_front)?;
         Some((call, core::iter::once(request).chain(end_event)))
     }
 
@@ -168,8 +193,7 @@ impl Streams {
         tunnel: &tunnel::Machine<CallId>,
     ) -> Option<impl Iterator<Item = rpc::Input<CallId>> + use<>> {
         let QueuedCall { call, request, end_event, .. } =
-            self.waiting.pop_front_if(|_| !tunnel.is_busy())?;
-        self.shrink_queue();
+            self.waiting.remove(|calls| calls.pop_front_if(|_| !tunnel.is_busy()))?;
         let request = self.on_caller_event(call, request, tunnel);
         let end_event = end_event.and_then(|event| self.on_caller_event(call, event, tunnel));
         Some(request.into_iter().chain(end_event))
@@ -177,26 +201,19 @@ impl Streams {
 
     /// Returns when the oldest queued call times out.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.waiting.front().map(|waiting| waiting.deadline)
+        self.waiting.0.as_ref()?.front().map(|waiting| waiting.deadline)
     }
 
     /// Removes and returns the oldest queued call if it has timed out.
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<CallId> {
-        let late = self.waiting.pop_front_if(|waiting| waiting.deadline <= now)?;
-        self.shrink_queue();
+        let late =
+            self.waiting.remove(|calls| calls.pop_front_if(|waiting| waiting.deadline <= now))?;
         Some(late.call)
     }
 
     /// Removes and returns all queued calls.
     pub(super) fn take_queued(&mut self) -> impl Iterator<Item = CallId> + use<> {
-        core::mem::take(&mut self.waiting).into_iter().map(|waiting| waiting.call)
-    }
-
-    /// Frees the queue's memory once it is empty.
-    fn shrink_queue(&mut self) {
-        if self.waiting.is_empty() {
-            self.waiting = VecDeque::new();
-        }
+        self.waiting.0.take().into_iter().flat_map(|calls| *calls).map(|waiting| waiting.call)
     }
 
     /// Converts a caller's stream event into a tunnel input. Returns `None` if the call has ended

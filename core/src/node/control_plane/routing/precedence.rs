@@ -18,8 +18,9 @@ use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, Target
 /// The protection of the cluster's agents, and the targets that are outranked as a result.
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
-    /// The local tunnels, including shortcuts and the outranked ones.
-    tunnels: BTreeMap<Target, Tunnel>,
+    /// The local tunnels, including shortcuts and the outranked ones. They are boxed because about
+    /// half of a B-tree's slots are empty.
+    tunnels: BTreeMap<Target, Box<Tunnel>>,
     /// The routing keys with a local upstream that has [access terms](Self::terms).
     declared_keys: BTreeSet<RouteKey>,
     /// The protection that this node advertises for each endpoint.
@@ -93,11 +94,12 @@ impl Precedence {
         state: &TunnelState,
     ) -> Option<TunnelState> {
         if let Some(tunnel) = self.tunnels.get_mut(&target) {
-            return Some(core::mem::replace(&mut tunnel.state, *state));
+            return Some(core::mem::replace(&mut tunnel.state, state.clone()));
         }
         let has_access_terms = state.has_access_terms();
-        let tunnel = Tunnel { key: key.clone(), state: *state, has_access_terms, report: None };
-        self.tunnels.insert(target, tunnel);
+        let tunnel =
+            Tunnel { key: key.clone(), state: state.clone(), has_access_terms, report: None };
+        self.tunnels.insert(target, Box::new(tunnel));
         None
     }
 
@@ -339,11 +341,11 @@ impl Precedence {
     }
 
     fn machine(&self, target: Target) -> Option<u64> {
-        self.terms(target)?.sharing.machine
+        self.terms(target)?.machine()
     }
 
     fn run(&self, target: Target) -> Option<AgentRun> {
-        self.terms(target)?.sharing.run
+        self.terms(target)?.run()
     }
 
     /// Returns whether a tunnel has a generated name that another machine holds.
@@ -420,7 +422,7 @@ impl Precedence {
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
     fn is_replica(&self, key: &RouteKey, target: Target, routes: &Routes) -> bool {
         let Some(this) = self.terms(target) else { return false };
-        if this.sharing.machine.is_some() || this.sharing.run.is_some() {
+        if this.sharing.is_some() {
             return false;
         }
         let others = routes.upstreams(key).iter().filter(|upstream| upstream.place != target);

@@ -101,7 +101,7 @@ impl Replicas {
                     }
                 }
                 Target::Tunnel { worker, conn } => {
-                    let state = tunnels.state(target).copied().unwrap_or_default();
+                    let state = tunnels.state(target).cloned().unwrap_or_default();
                     // The tunnels of an agent that does not identify itself count as one each.
                     let tunnel = splitmix64(self.node.0 ^ u64::from(worker.0)) ^ conn.number();
                     let unnamed = Replica::unnamed(state.instance.unwrap_or(tunnel));

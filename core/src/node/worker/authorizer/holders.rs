@@ -100,7 +100,9 @@ impl TokenHolders {
 
     fn insert(&mut self, conn: ConnId, key: Key) {
         if self.by_key.insert((key, Some(conn))) {
-            self.by_conn.entry(conn).or_default().push(key);
+            let keys = self.by_conn.entry(conn).or_default();
+            keys.reserve_exact(1);
+            keys.push(key);
         }
     }
 

@@ -323,7 +323,7 @@ mod tests {
         let admission = || Admission::new(false, &io.config, &io.snapshot);
         let [tunnel, client] = conns();
         let mut table = Connections::new();
-        let agent = AgentConnection::new(io.now(), ADDRESS, io.seed.fork("agent"), admission());
+        let agent = AgentConnection::new(io.now(), ADDRESS, admission());
         table.insert(tunnel, Kind::Agent(Box::new(agent)));
         let http =
             Http1Connection::new(Client::new(io.now(), (io.id, client), ADDRESS, 0, admission()));

@@ -78,7 +78,7 @@ impl Spares {
             self.known_runs.clear();
         }
         // A new run may supersede the agent that serves the endpoint with outdated credentials.
-        if tunnel.state.sharing.run.is_some_and(|run| self.known_runs.insert(run)) {
+        if tunnel.state.run().is_some_and(|run| self.known_runs.insert(run)) {
             return true;
         }
         let displaceable = match need(worker, tunnel) {

@@ -2,7 +2,7 @@
 
 use super::AgentConnection;
 use crate::basics::reason::Reason;
-use crate::cluster::history::{Agent, Cause, TunnelChange};
+use crate::cluster::history::{Agent, AgentReport, Cause, TunnelChange};
 use crate::interface::log_event::LogEvent;
 use crate::node::connections::history::Report;
 
@@ -18,11 +18,11 @@ impl AgentConnection {
 
     pub(super) fn report_opened(&mut self) {
         let Some(registration) = &mut self.registration else { return };
-        let outage = registration.origin.agent_report.outage.take();
-        let origin = &registration.origin;
+        let Some(arrival) = registration.arrival.take() else { return };
+        let AgentReport { instance, outage } = arrival.agent_report;
         let subject = registration.subject();
         let Some(identity) = &registration.agent_identity else { return };
-        let agent = Agent::new(origin.agent_report.instance, origin.address, identity, subject);
+        let agent = Agent::new(instance, arrival.address, identity, subject);
         let token = registration.lease.as_deref().map(|(_, lease)| lease.access().validity());
         self.report_change(TunnelChange::Opened(agent, token, outage));
     }

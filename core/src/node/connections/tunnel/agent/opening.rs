@@ -94,7 +94,7 @@ impl AgentConnection {
         let config = &self.admission.config;
         // The upstream port has already counted its connections when it accepted them.
         let connection = self.admission.proxies().connection_claim(Port::Upstream, self.peer.ip());
-        let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
+        let mut claims = Vec::from_iter(connection.filter(|_| admitted.arrival.on_proxy_port));
         claims.extend(config.quotas.claims_for_tunnel(&admitted.key.id, subject));
         let id = &admitted.key.id;
         let plain_name_user =
@@ -145,13 +145,13 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: AdmittedRegistration) {
-        let AdmittedRegistration { key, response, token, shortcut, origin } = admitted;
+        let AdmittedRegistration { key, response, token, shortcut, arrival, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         if key.protocol != Protocol::Http {
             handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.config.limits));
         }
         let config = &self.admission.config;
-        let mut tunnel = handshake.into_tunnel(now, response, &config.identity(), &self.seed);
+        let mut tunnel = handshake.into_tunnel(now, response, &config.identity());
         let account = self.admission.snapshot.registry.memory_account(&key.id);
         tunnel.set_accounting(rpc::Accounting::Tunnel(config.memory.clone(), account));
         self.stage = Stage::Open(Box::new(tunnel));
@@ -171,6 +171,7 @@ impl AgentConnection {
             response_deadline: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             replacement_token: None,
+            arrival: Some(Box::new(arrival)),
             origin,
             close_cause: None,
             unpublished_report: None,

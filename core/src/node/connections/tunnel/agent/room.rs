@@ -38,14 +38,14 @@ impl AgentConnection {
         if let Some(PendingCheck::Quotas(admitted)) = self.pending_check.as_deref() {
             return Some(TunnelProfile {
                 key: admitted.key.clone(),
-                state: admitted.origin.state,
+                state: admitted.origin.state.clone(),
                 is_shortcut: admitted.shortcut.is_some(),
             });
         }
         let registration = self.registration.as_ref()?;
         Some(TunnelProfile {
             key: registration.key.clone(),
-            state: registration.origin.state,
+            state: registration.origin.state.clone(),
             is_shortcut: registration.bypassed_node.is_some(),
         })
     }
