@@ -305,8 +305,8 @@
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: webhook-omits-the-end-of-an-outage
   file: core/src/cluster/history/webhook/mod.rs
-  find: cx.online.contains(endpoint) == open.is_none()
-  replace: cx.online.contains(endpoint) || open.is_some()
+  find: cx.store.online().contains(endpoint) == open.is_none()
+  replace: cx.store.online().contains(endpoint) || open.is_some()
   killed-by: { tests: [simulator::history] }
 - name: failed-write-is-retried-as-an-append
   file: core/src/cluster/records/storage.rs

@@ -30,6 +30,7 @@ impl<V> SharedMap<V> {
         self.len -= shard.len();
         let range = search(shard, key).map_or_else(|at| at..at, |at| at..at + 1);
         shard.splice(range, value.map(|value| (key.into(), Arc::new(value))));
+        shard.shrink_to_fit();
         self.len += shard.len();
     }
 

@@ -166,9 +166,9 @@ pub struct Routes {
     pub(super) replicas: SharedMap<ReplicaSet>,
     /// The number of advertisements that report a silent tunnel.
     silent_count: usize,
-    /// The endpoints that have had a tunnel, according to the history. Only a node without a public
+    /// The endpoints that have gone offline, according to the history. Only a node without a public
     /// URL needs them.
-    pub(crate) served: SharedMap<()>,
+    pub(crate) offline: SharedMap<()>,
 }
 
 impl Routes {
@@ -181,7 +181,7 @@ impl Routes {
             shortcuts: Arc::default(),
             replicas: SharedMap::default(),
             silent_count: 0,
-            served: SharedMap::default(),
+            offline: SharedMap::default(),
         }
     }
 
@@ -206,7 +206,7 @@ impl Routes {
 
     /// Returns whether an endpoint has an upstream for any protocol, or has had one.
     pub(crate) fn is_known(&self, id: &str) -> bool {
-        self.served.get(id).is_some()
+        self.offline.get(id).is_some()
             || online_from(self.shard(id), 0).any(|entry| entry.key.id.as_str() == id)
     }
 

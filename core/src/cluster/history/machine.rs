@@ -90,8 +90,6 @@ pub struct History {
     pub(super) nodes: Nodes,
     /// The failures on each node that belong to no endpoint.
     pub(super) unattributed: BTreeMap<InstanceId, UnattributedFailures>,
-    /// The endpoints for which any node has a tunnel.
-    pub(super) online: BTreeSet<EndpointId>,
     /// This node's tunnels, from the oldest to the newest.
     tunnels: BTreeMap<EndpointId, Vec<Tunnel>>,
     webhook: Option<Webhook>,
@@ -138,7 +136,6 @@ impl History {
             store: Store::new(options.retention, options.budget, seed.fork("history").into_rng()),
             nodes: Nodes::new(me, Instance::new(name, options.webhook.is_some())),
             unattributed: BTreeMap::new(),
-            online: BTreeSet::new(),
             tunnels: BTreeMap::new(),
             webhook: options.webhook.map(Webhook::new),
             change_count: 0,
@@ -179,14 +176,15 @@ impl History {
         all.filter(|(_, summary)| summary.was_open_at_outage(&self.nodes, since, restart))
             .map(|(endpoint, _)| endpoint)
             .chain(self.online_at_last_stop())
-            .filter(|endpoint| !self.online.contains(*endpoint))
+            .filter(|endpoint| !self.store.online().contains(*endpoint))
             .cloned()
             .collect()
     }
 
     /// Returns whether an endpoint is offline, and was only a test of `pico doctor`.
     pub(crate) fn was_test(&self, endpoint: &EndpointId) -> bool {
-        let found = self.store.summary(endpoint).filter(|_| !self.online.contains(endpoint));
+        let found =
+            self.store.summary(endpoint).filter(|_| !self.store.online().contains(endpoint));
         found.is_some_and(|(_, summary)| {
             let end = summary.last_close_or_refusal(&self.nodes);
             summary.is_test(end.map_or(self.now().unix, |(at, _)| at))
@@ -195,9 +193,7 @@ impl History {
 
     /// Returns whether an endpoint has had a tunnel, and has none now.
     pub(crate) fn has_gone_offline(&self, endpoint: &EndpointId) -> bool {
-        let summary = self.store.summary(endpoint);
-        summary.is_some_and(|(_, summary)| !summary.addresses.is_empty())
-            && !self.online.contains(endpoint)
+        self.store.offline().get(endpoint.as_str()).is_some()
     }
 
     pub(super) fn now(&self) -> Now {
@@ -455,9 +451,8 @@ impl History {
                 self.renew_own_records();
                 // A node that is not ready does not know which endpoints are online.
                 let is_ready = self.nodes.local.started > 0;
-                let is_offline =
-                    |id: &EndpointId| !self.online.contains(id) && !self.tunnels.contains_key(id);
-                if let Some(endpoint) = self.store.sweep(now, |id| is_ready && is_offline(id)).pop()
+                let is_evictable = |id: &EndpointId| is_ready && !self.tunnels.contains_key(id);
+                if let Some(endpoint) = self.store.sweep(now, is_evictable).pop()
                     && let Some(suppressed) =
                         self.full_warning_throttle.admit(now.instant, SWEEP_INTERVAL)
                 {
@@ -508,10 +503,10 @@ impl History {
 
     fn with_webhook(&mut self, act: impl FnOnce(&mut Webhook, &mut Context<'_>)) {
         let now = self.now();
-        let Self { webhook: Some(webhook), store, nodes, online, actions, .. } = self else {
+        let Self { webhook: Some(webhook), store, nodes, actions, .. } = self else {
             return;
         };
-        act(webhook, &mut Context { now, store, nodes, online, actions });
+        act(webhook, &mut Context { now, store, nodes, actions });
     }
 }
 
@@ -534,12 +529,7 @@ impl Machine for History {
                 self.elect_webhook_sender();
             }
             Input::Online(endpoint, is_online) => {
-                let online = &mut self.online;
-                let changed = if is_online {
-                    online.insert(endpoint.clone())
-                } else {
-                    online.remove(&endpoint)
-                };
+                let changed = self.store.set_online(&endpoint, is_online);
                 if let Some(webhook) = self.webhook.as_mut().filter(|_| changed) {
                     webhook.on_state_change(now, &endpoint, is_online);
                 }

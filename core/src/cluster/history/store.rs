@@ -6,7 +6,7 @@ use super::log::{Log, MissingChanges};
 use super::machine::Action;
 use super::nodes::Nodes;
 use super::schedule::Schedule;
-use super::summary::Summary;
+use super::summary::{AgentPool, Summary};
 use super::{Millis, millis};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, fnv1a, splitmix64};
@@ -26,9 +26,14 @@ pub(super) struct Now {
 /// The encoded history of each endpoint, including the changes that are not written yet.
 #[derive(Debug)]
 pub(super) struct Store {
-    slots: BTreeMap<EndpointId, Slot>,
-    /// The endpoints among `slots` that have had a tunnel, in a form that workers can share.
-    pub(super) served: SharedMap<()>,
+    /// The slots are boxed because about half of a B-tree's space is unused.
+    slots: BTreeMap<EndpointId, Box<Slot>>,
+    /// The endpoints for which any node has a tunnel.
+    online: BTreeSet<EndpointId>,
+    /// The endpoints among `slots` that have had a tunnel and are not online, in a form that workers
+    /// can share.
+    offline: SharedMap<()>,
+    agents: AgentPool,
     pub(super) deletions: Deletions,
     /// The endpoints whose record must be written or shortened. Those without a slot were evicted.
     dirty: Schedule,
@@ -58,8 +63,11 @@ struct Slot {
     /// Whether the record must be written even if trimming removes nothing.
     is_changed: bool,
     /// The earliest time at which this node writes the record again.
-    next_write: Option<Instant>,
+    next_write: Instant,
 }
+
+// Every endpoint has one on every node. The limit is a size class of the allocator.
+const _: () = assert!(size_of::<Slot>() <= 128);
 
 /// How soon a change must reach the other nodes.
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +81,9 @@ impl Store {
     pub(super) fn new(retention: Duration, budget: usize, rng: Rng) -> Self {
         Self {
             slots: BTreeMap::new(),
-            served: SharedMap::default(),
+            online: BTreeSet::new(),
+            offline: SharedMap::default(),
+            agents: AgentPool::default(),
             deletions: Deletions::default(),
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
@@ -84,6 +94,13 @@ impl Store {
             retention: millis(retention),
             rng,
         }
+    }
+
+    /// Records whether any node has a tunnel for an endpoint. Returns whether that has changed.
+    pub(super) fn set_online(&mut self, endpoint: &EndpointId, is_online: bool) -> bool {
+        let is_offline = !is_online && self.has_served(endpoint);
+        self.offline.set(endpoint.as_str(), is_offline.then_some(()));
+        if is_online { self.online.insert(endpoint.clone()) } else { self.online.remove(endpoint) }
     }
 
     /// Stores a changed log.
@@ -155,9 +172,9 @@ impl Store {
 
     /// Handles the eviction of an endpoint by any node. A history that is in use is written again.
     pub(super) fn receive_eviction(&mut self, now: Now, nodes: &Nodes, endpoint: &EndpointId) {
-        let is_used =
-            |slot: &Slot| slot.is_changed || slot.summary.live_entries(nodes).next().is_some();
-        if self.slots.get(endpoint).is_some_and(is_used) {
+        if let Some(slot) = self.slots.get(endpoint)
+            && (slot.is_changed || slot.summary.live_entries(nodes).next().is_some())
+        {
             let at = now.instant + self.jitter(REPAIR_DELAY);
             self.schedule_write(endpoint, at);
         } else {
@@ -233,7 +250,7 @@ impl Store {
         slot.record_expires = expires;
         slot.excess_bytes = value.len().saturating_sub(capacity);
         slot.is_changed = false;
-        slot.next_write = Some(now.instant + WRITE_INTERVAL);
+        slot.next_write = now.instant + WRITE_INTERVAL;
         (value, expires, is_changed)
     }
 
@@ -247,7 +264,8 @@ impl Store {
         }
     }
 
-    /// Forgets expired histories, and enforces the budget. Returns the evicted endpoints.
+    /// Forgets expired histories, and enforces the budget. Returns the evicted endpoints, none of
+    /// which is online.
     pub(super) fn sweep(
         &mut self,
         now: Now,
@@ -256,7 +274,7 @@ impl Store {
         self.slots.retain(|endpoint, slot| {
             let is_kept = slot.expires > now.unix || self.dirty.contains(endpoint);
             if !is_kept {
-                self.served.set(endpoint.as_str(), None);
+                self.offline.set(endpoint.as_str(), None);
             }
             is_kept
         });
@@ -269,7 +287,7 @@ impl Store {
                 expires: slot.expires,
                 cost: cost(endpoint, slot.value.len()),
                 fixed_cost: cost(endpoint, slot.excess_bytes.max(TYPICAL_OPEN_ENTRIES_BYTES)),
-                is_evictable: is_evictable(endpoint),
+                is_evictable: !self.online.contains(endpoint) && is_evictable(endpoint),
             });
             plan = EvictionPlan::new(usages.collect(), self.budget);
         }
@@ -279,6 +297,7 @@ impl Store {
         for endpoint in plan.to_evict.iter().chain(&plan.to_shorten) {
             self.dirty.add(endpoint, now.instant);
         }
+        self.agents.prune();
         self.reduced_capacities = plan.capacities;
         self.cost_after_sweep = self.cost;
         plan.to_evict
@@ -291,6 +310,19 @@ impl Store {
 
     pub(super) const fn is_over_budget(&self) -> bool {
         self.cost > self.budget
+    }
+
+    pub(super) const fn online(&self) -> &BTreeSet<EndpointId> {
+        &self.online
+    }
+
+    pub(super) const fn offline(&self) -> &SharedMap<()> {
+        &self.offline
+    }
+
+    /// Returns whether an endpoint has had a tunnel.
+    pub(super) fn has_served(&self, endpoint: &EndpointId) -> bool {
+        self.slots.get(endpoint).is_some_and(|slot| slot.summary.has_served())
     }
 
     pub(super) fn get(&self, endpoint: &EndpointId) -> Option<Log> {
@@ -313,8 +345,8 @@ impl Store {
 
     /// Returns whether the changes that were made to an endpoint up to `time` have been written.
     pub(super) fn is_written(&self, endpoint: &EndpointId, time: Instant) -> bool {
-        let is_recent = |slot: &Slot| slot.next_write >= Some(time + WRITE_INTERVAL);
-        !self.dirty.contains(endpoint) || self.slots.get(endpoint).is_some_and(is_recent)
+        !self.dirty.contains(endpoint)
+            || self.slots.get(endpoint).is_some_and(|slot| slot.next_write >= time + WRITE_INTERVAL)
     }
 
     /// Returns the time before which entries have expired.
@@ -341,11 +373,13 @@ impl Store {
     ) -> &mut Slot {
         self.cost += cost(endpoint, value.len());
         self.cost -= self.slots.get(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
-        let slot = self.slots.entry(endpoint.clone()).or_default();
+        // Share the name's allocation with the routes, from which the online endpoints come.
+        let online = self.online.get(endpoint);
+        let slot = self.slots.entry(online.unwrap_or(endpoint).clone()).or_default();
         if slot.value != value {
-            slot.summary = Summary::from_log(log);
-            let has_served = !slot.summary.addresses.is_empty();
-            self.served.set(endpoint.as_str(), has_served.then_some(()));
+            slot.summary = Summary::from_log(log, &mut self.agents);
+            let is_offline = online.is_none() && slot.summary.has_served();
+            self.offline.set(endpoint.as_str(), is_offline.then_some(()));
             slot.excess_bytes = 0;
         }
         slot.value = value;
@@ -354,14 +388,14 @@ impl Store {
     }
 
     fn remove(&mut self, endpoint: &EndpointId) {
-        self.served.set(endpoint.as_str(), None);
+        self.offline.set(endpoint.as_str(), None);
         self.cost -= self.slots.remove(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
     }
 
     fn schedule_write(&mut self, endpoint: &EndpointId, at: Instant) {
         if let Some(slot) = self.slots.get_mut(endpoint) {
             slot.is_changed = true;
-            self.dirty.add(endpoint, slot.next_write.map_or(at, |earliest| at.max(earliest)));
+            self.dirty.add(endpoint, at.max(slot.next_write));
         }
     }
 

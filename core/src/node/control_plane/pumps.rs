@@ -41,7 +41,7 @@ impl ControlPlane {
         if self.config.public_url.is_none()
             && let Some(history) = self.recorder.history()
         {
-            self.routing.set_served(history.served());
+            self.routing.set_offline(history.offline_endpoints());
         }
         // Routes and revocations are published last, once for any number of changes.
         self.update_routing(|routing, cx| routing.publish_routes(cx.now));

@@ -198,7 +198,7 @@ impl View<'_> {
     /// Returns the open entries of one online endpoint or of all, sorted by agent.
     fn agent_entries(&self, only: Option<&EndpointId>) -> Vec<AgentEntry<'_>> {
         let one = only.filter(|id| self.tenant.includes(id)).and_then(|id| self.store.summary(id));
-        let one = one.map(|(id, summary)| (id, summary, self.online.contains(id)));
+        let one = one.map(|(id, summary)| (id, summary, self.store.online().contains(id)));
         let all = only.is_none().then(|| self.summaries()).into_iter().flatten();
         let mut links = Vec::new();
         for (id, summary, _) in all.chain(one).filter(|(.., is_online)| *is_online) {

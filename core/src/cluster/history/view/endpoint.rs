@@ -33,7 +33,7 @@ impl View<'_> {
         items.retain(|item| item.last_ms >= from);
         // Of items with the same time, the one that was added last comes first.
         items.reverse();
-        let is_online = self.online.contains(id);
+        let is_online = self.store.online().contains(id);
         let timeline = timeline::segments(&log, &lifetime, is_online, (from, now));
         api::Endpoint {
             endpoint: id.as_str().into(),

@@ -30,9 +30,9 @@ impl View<'_> {
                 return None;
             }
             let refused =
-                summary.refusal_times.map(|(_, latest)| latest).filter(|at| *at >= offline_since);
+                summary.refusal_times().map(|(_, latest)| latest).filter(|at| *at >= offline_since);
             let refusal =
-                refused.and(summary.last_refusal_cause).filter(|refusal| *refusal != cause);
+                refused.and(summary.last_refusal_cause()).filter(|refusal| *refusal != cause);
             let is_lost = cause != Cause::Shutdown || refusal.is_some();
             let loss = LostEndpoint {
                 endpoint,
@@ -49,7 +49,7 @@ impl View<'_> {
 
     /// Returns whether an endpoint is online or has a history.
     pub(crate) fn knows(&self, endpoint: &EndpointId) -> bool {
-        self.online.contains(endpoint) || self.store.summary(endpoint).is_some()
+        self.store.online().contains(endpoint) || self.store.summary(endpoint).is_some()
     }
 
     /// Iterates over the names of the nodes' runs that ended without a shutdown `within` this time,
@@ -79,7 +79,8 @@ impl View<'_> {
     /// Returns whether the last agent of an offline endpoint has shut down cleanly, or may be doing
     /// so: its tunnel stays open after its route is removed. The end of a test always counts as clean.
     pub(crate) fn has_stopped_cleanly(&self, endpoint: &EndpointId) -> bool {
-        let found = self.store.summary(endpoint).filter(|_| !self.online.contains(endpoint));
+        let found =
+            self.store.summary(endpoint).filter(|_| !self.store.online().contains(endpoint));
         found.is_some_and(|(_, summary)| {
             let end = summary.last_close_or_refusal(&self.nodes);
             end.is_none_or(|(at, cause)| cause == Cause::Shutdown || summary.is_test(at))

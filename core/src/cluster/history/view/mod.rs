@@ -153,7 +153,7 @@ impl History {
         filter: TenantFilter<'a>,
     ) -> impl Iterator<Item = &'a EndpointId> {
         let all = self.store.iter(filter);
-        all.filter(|(_, summary)| !summary.addresses.is_empty()).map(|(endpoint, _)| endpoint)
+        all.filter(|(_, summary)| summary.has_served()).map(|(endpoint, _)| endpoint)
     }
 
     /// Returns whether a connected agent, or the latest agent of any endpoint, has this subject.
@@ -172,12 +172,12 @@ impl History {
 
     /// Returns whether an endpoint has had a tunnel.
     pub(crate) fn has_served(&self, id: &EndpointId) -> bool {
-        self.served().get(id.as_str()).is_some()
+        self.store.has_served(id)
     }
 
-    /// Returns all endpoints that have had a tunnel.
-    pub(crate) const fn served(&self) -> &SharedMap<()> {
-        &self.store.served
+    /// Returns all endpoints that have had a tunnel, and have none now.
+    pub(crate) const fn offline_endpoints(&self) -> &SharedMap<()> {
+        self.store.offline()
     }
 
     pub(crate) const fn view<'a>(&'a self, tenant: TenantFilter<'a>) -> View<'a> {
@@ -226,7 +226,7 @@ impl View<'_> {
     /// Iterates over the view's endpoints in order, with whether each is online.
     fn summaries(&self) -> impl Iterator<Item = (&EndpointId, &Summary, bool)> {
         let first = Bound::Included(self.tenant.prefix().unwrap_or_default());
-        let mut online = self.online.range::<str, _>((first, Bound::Unbounded)).peekable();
+        let mut online = self.store.online().range::<str, _>((first, Bound::Unbounded)).peekable();
         self.store.iter(self.tenant).map(move |(id, summary)| {
             while online.next_if(|other| *other < id).is_some() {}
             (id, summary, online.next_if_eq(&id).is_some())

@@ -51,7 +51,7 @@ impl View<'_> {
                 summary.offline_since(&self.nodes, now).filter(|at| !summary.is_test(*at))?;
             let may_be_recent = || {
                 since >= from
-                    || summary.refusal_times.is_some_and(|(_, latest)| latest >= from)
+                    || summary.refusal_times().is_some_and(|(_, latest)| latest >= from)
                     || suspects.may_relate_to(id, summary)
             };
             let is_found = (since >= from && filter.reason.is_none())

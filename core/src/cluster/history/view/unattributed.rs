@@ -41,7 +41,7 @@ impl FailureIndex {
     /// Returns whether [`Self::related_to`] can return anything for the endpoint.
     pub(super) fn may_relate_to(&self, id: &EndpointId, summary: &Summary) -> bool {
         self.by_endpoint.contains_key(id)
-            || summary.addresses.iter().any(|address| self.by_address.contains_key(address))
+            || summary.addresses().any(|address| self.by_address.contains_key(&address))
     }
 
     /// Returns the failures that name the endpoint, and the failed handshakes from an address that
@@ -118,8 +118,7 @@ impl View<'_> {
         let now = self.now().unix;
         let mut items = BTreeMap::<_, Item>::new();
         let own = self.tenant.name.into_iter().flat_map(|_| self.summaries());
-        let addresses: BTreeSet<_> =
-            own.flat_map(|(_, summary, _)| &summary.addresses).copied().collect();
+        let addresses: BTreeSet<_> = own.flat_map(|(_, summary, _)| summary.addresses()).collect();
         let is_listed = |series: &&FailureSeries| {
             now < series.last_seen + RETENTION
                 && !self.store.deletions.concerns_deleted_tenant(series)
@@ -168,14 +167,15 @@ impl View<'_> {
             if crate::cluster::history::Agent::is_doctor_endpoint(id.as_str()) {
                 continue;
             }
-            for address in &summary.addresses {
-                if let Some(endpoints) = seen.get_mut(address) {
+            for address in summary.addresses() {
+                if let Some(endpoints) = seen.get_mut(&address) {
                     endpoints.push((is_online, id));
                 }
             }
         }
         for endpoints in seen.values_mut() {
             endpoints.sort_unstable();
+            endpoints.dedup();
         }
         seen
     }

@@ -17,7 +17,7 @@ use super::nodes::Nodes;
 use super::notification::{DeliveryState, Notification};
 use super::schedule::Schedule;
 use super::store::{Now, Store, Urgency};
-use super::summary::Summary;
+use super::summary::{AgentPool, Summary};
 use super::view::{self, Lifetime};
 use super::{Action, Cause, millis};
 use crate::basics::backoff::Backoff;
@@ -67,7 +67,6 @@ pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) store: &'a mut Store,
     pub(super) nodes: &'a Nodes,
-    pub(super) online: &'a BTreeSet<EndpointId>,
     pub(super) actions: &'a mut VecDeque<Action>,
 }
 
@@ -246,7 +245,7 @@ impl Webhook {
             self.detect_state_change(cx, endpoint, log);
             return None;
         };
-        let is_back = notice.recovered_at.is_none() && cx.online.contains(endpoint);
+        let is_back = notice.recovered_at.is_none() && cx.store.online().contains(endpoint);
         let is_false =
             is_back && Lifetime::from_log(&log, cx.nodes).was_connected_at(notice.created);
         // The filters may have changed since the event was created.
@@ -291,7 +290,7 @@ impl Webhook {
         if watch.stable_at > now {
             return self.evaluation_schedule.add(endpoint, watch.stable_at);
         }
-        if cx.online.contains(endpoint) == open.is_none() {
+        if cx.store.online().contains(endpoint) == open.is_none() {
             self.watched.remove(endpoint);
             return;
         }
@@ -340,7 +339,8 @@ impl Webhook {
             notice.filter(|notice| {
                 notice.offline_since >= cx.nodes.webhook_since()
                     && self.options.should_report(endpoint, notice.cause)
-                    && !Summary::from_log(&log).is_test(notice.offline_since)
+                    && !Summary::from_log(&log, &mut AgentPool::default())
+                        .is_test(notice.offline_since)
             })
         };
         if notice.is_none() {

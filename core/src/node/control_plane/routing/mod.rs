@@ -304,10 +304,10 @@ impl Routing {
         self.unrouted_calls.extend(ready.into_iter().map(Box::new));
     }
 
-    /// Sets the endpoints that have had a tunnel, which the workers receive with the routes.
-    pub(super) fn set_served(&mut self, served: &SharedMap<()>) {
-        if !served.is_clone_of(&self.table.routes().served) {
-            self.table.edit().served = served.clone();
+    /// Sets the endpoints that have gone offline, which the workers receive with the routes.
+    pub(super) fn set_offline(&mut self, offline: &SharedMap<()>) {
+        if !offline.is_clone_of(&self.table.routes().offline) {
+            self.table.edit().offline = offline.clone();
         }
     }
 
