@@ -1,6 +1,7 @@
 //! The control plane's clock and output queues, which its parts share.
 
 use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::machine::next_action;
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::Action;
@@ -57,7 +58,8 @@ impl Io {
     }
 
     pub(super) fn poll(&mut self) -> Option<Action<Message>> {
-        self.actions.pop_front()
+        let has_grown = self.actions.capacity() > ACTIONS_CAPACITY_MAX;
+        next_action(&mut self.actions, has_grown)
     }
 
     pub(super) fn now(&self) -> Instant {
@@ -68,3 +70,7 @@ impl Io {
         !self.actions.is_empty()
     }
 }
+
+/// The largest capacity that the empty queue keeps. One change of another node's directory can
+/// queue a message for each tunnel.
+const ACTIONS_CAPACITY_MAX: usize = 64;

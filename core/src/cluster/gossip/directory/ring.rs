@@ -55,6 +55,10 @@ impl Ring {
     /// Appends the next log entry, and evicts the oldest entries that exceed the limits.
     pub(super) fn push(&mut self, op: Op) {
         self.head = self.head.checked_add(1).expect("a log has fewer than 2^64 ops");
+        // Make room first, or one entry beyond the limit would double the buffer's capacity.
+        if self.ops.len() == self.limits.ops {
+            self.evict_oldest();
+        }
         self.bytes += op.wire_bytes();
         self.ops.push_back(op);
         self.trim();
@@ -93,8 +97,11 @@ impl Ring {
 
     fn trim(&mut self) {
         while self.ops.len() > self.limits.ops || self.bytes > self.limits.bytes {
-            let Some(op) = self.ops.pop_front() else { return };
-            self.bytes -= op.wire_bytes();
+            self.evict_oldest();
         }
+    }
+
+    fn evict_oldest(&mut self) {
+        self.bytes -= self.ops.pop_front().map_or(0, |op| op.wire_bytes());
     }
 }
