@@ -26,7 +26,8 @@ impl<T> AffixMap<T> {
         })
     }
 
-    fn suffixes<'a>(&'a self, text: &'a str) -> impl Iterator<Item = &'a T> {
+    /// Iterates over the values of the suffixes of `text` that are keys.
+    pub(super) fn suffixes<'a>(&'a self, text: &'a str) -> impl Iterator<Item = &'a T> {
         let lengths = self.lengths.range(..=text.len());
         lengths.filter_map(move |length| self.values.get(text.get(text.len() - length..)?))
     }

@@ -34,24 +34,30 @@ pub struct Rules {
 pub(super) struct InheritingRules {
     /// Each rule, with the number of rules above it that do not inherit.
     pub(super) all: Vec<(usize, Rule)>,
-    /// The positions in `all`, by the text before the pattern's wildcard.
-    by_prefix: AffixMap<Vec<usize>>,
+    /// The positions in `all` of the rules for one endpoint.
+    exact: BTreeMap<String, Vec<usize>>,
+    /// The positions of the other rules, by the text before and then after the wildcard.
+    wildcards: AffixMap<AffixMap<Vec<usize>>>,
 }
 
 impl InheritingRules {
     fn push(&mut self, rules_above: usize, rule: Rule) {
-        let prefix = rule.endpoint.as_str().split('*').next().unwrap_or_default();
-        self.by_prefix.entry(prefix, Vec::new).push(self.all.len());
+        let pattern = rule.endpoint.as_str();
+        let positions = match pattern.split_once('*') {
+            Some((front, back)) => {
+                self.wildcards.entry(front, AffixMap::default).entry(back, Vec::new)
+            }
+            None => self.exact.entry(pattern.into()).or_default(),
+        };
+        positions.push(self.all.len());
         self.all.push((rules_above, rule));
     }
 
     /// Iterates over the rules that match `name`, in the order of the file.
     fn matching<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a (usize, Rule)> + use<'a> {
-        let matches = |position: &usize| {
-            self.all.get(*position).is_some_and(|(_, rule)| rule.endpoint.matches_text(name))
-        };
-        let candidates = self.by_prefix.prefixes(name).flat_map(|(positions, _)| positions);
-        let mut positions: Vec<_> = candidates.copied().filter(matches).collect();
+        let wide = self.wildcards.prefixes(name).flat_map(|(backs, rest)| backs.suffixes(rest));
+        let mut positions: Vec<usize> =
+            wide.chain(self.exact.get(name)).flatten().copied().collect();
         positions.sort_unstable();
         positions.into_iter().filter_map(|position| self.all.get(position))
     }
