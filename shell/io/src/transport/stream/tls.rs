@@ -152,7 +152,9 @@ impl Session for Tls {
                 self.input = InputBuffer::default();
                 return Ok(None);
             }
-            self.process_records(Output::Nothing);
+            if !self.is_open() || !self.input.bytes.is_empty() {
+                self.process_records(Output::Nothing);
+            }
             if self.events.is_empty() && !matches!(self.stage, Stage::Failed(_)) {
                 // rustls waits for a complete message, however many records it spans, so limit the
                 // buffered input.
@@ -416,8 +418,8 @@ fn encode_handshake<D>(
     Ok(())
 }
 
-/// Encrypts up to `most` bytes of `from` into `to`. Long segments are encrypted directly
-/// from the outbox, and short ones are copied together to share a record.
+/// Encrypts up to `most` bytes of `from` into `to`. A long or single segment is encrypted
+/// directly from the outbox, and several short ones are copied together to share a record.
 fn encrypt_records<D>(
     traffic: &mut WriteTraffic<'_, D>,
     from: &Outbox,
@@ -441,7 +443,7 @@ fn encrypt_records<D>(
                 encrypt(&short)?;
                 short.clear();
             }
-            if part.len() > COALESCE_MAX {
+            if part.len() > COALESCE_MAX || part.len() == from.len() {
                 encrypt(part)?;
             } else {
                 short.extend_from_slice(part);
