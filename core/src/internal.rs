@@ -36,10 +36,12 @@ pub mod agent {
     pub use crate::agent::settings::{UNIX_SCHEME, describe_unix_socket_fault, unix_socket_path};
     pub use crate::agent::status::{Outcomes, Status};
     pub use crate::protocols::agent_run::AgentRun;
+    pub use crate::protocols::http1::rules::ERROR_HEADER;
     pub use crate::protocols::protection::{
         AccessReport, DISPLACED, LOGIN_UNSUPPORTED, NAME_IN_USE, REMOTE_AGENT,
         REMOTE_AGENT_MESSAGE, SUPERSEDED,
     };
+    pub use crate::proxy::local_response::error_body;
 }
 
 /// The JSON responses of the admin API.

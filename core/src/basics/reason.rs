@@ -180,6 +180,9 @@ pub enum Reason {
     /// The agent could not connect to the service of a path route. Its other services may work.
     #[error("the agent could not connect to the service for this path")]
     RouteUnreachable,
+    /// The folder that the agent serves is missing, or cannot be read.
+    #[error("the site's files are unavailable")]
+    FolderUnavailable,
 }
 
 /// The codes that represent one [`Reason`] in each protocol: a row of `spec/errors.md`.
@@ -382,6 +385,7 @@ const fn row(reason: Reason) -> Row {
         ServiceReset =>
             ("service_reset", 502, 1014, 46, Opaque, BAD_INPUT, &[PeerReset, CalleeGone]),
         RouteUnreachable => ("route_unreachable", 502, 1011, 47, RouteDown, BAD_INPUT, &[]),
+        FolderUnavailable => ("folder_unavailable", 503, 1013, 48, Opaque, NO_FOLDER, &[]),
     };
     Row { codes: Codes { code, status, close, rpc }, retry, cause, endings }
 }

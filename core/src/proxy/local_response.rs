@@ -62,7 +62,7 @@ pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: 
 }
 
 /// Formats the JSON body of an error response. The message and the request ID can be any text.
-pub(crate) fn error_body(why: &dyn Display, code: &str, request_id: &str) -> String {
+pub fn error_body(why: &dyn Display, code: &str, request_id: &str) -> String {
     let why = Value::from(why.to_string());
     let request_id = Value::from(request_id);
     format!("{{\"error\":{why},\"code\":\"{code}\",\"request_id\":{request_id}}}\n")

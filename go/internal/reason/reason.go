@@ -53,6 +53,7 @@ var table = [...]struct {
 	{"node_unreachable", 1011}, {"node_timeout", 1011}, {"target_too_long", 1009},
 	{"loop_detected", 1008}, {"quota_exceeded", 1013}, {"paused", 1013},
 	{"misdirected", 1008}, {"service_reset", 1014}, {"route_unreachable", 1011},
+	{"folder_unavailable", 1013},
 }
 
 // Error returns the reason's name, such as "bad_frame".

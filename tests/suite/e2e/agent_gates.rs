@@ -91,6 +91,10 @@ fn browser_opens_a_private_folder(on: &'static Runtime) {
     assert_eq!(state, json!([format!("{site}/"), "", ""]));
     let status = browser.eval("fetch('/', {method: 'POST'}).then((response) => response.status)");
     assert_eq!(status, 405, "the request passes the origin check and reaches the folder");
+    let cookie = browser.command("Network.getCookies", json!({}))["cookies"][0].take();
+    assert!(cookie["secure"] == true && cookie["httpOnly"] == true, "{cookie}");
+    browser.open(&format!("{site}/missing"));
+    assert!(browser.text("dl").contains("404 not_found"));
 }
 
 fn link_survives_a_reload_until_the_listener_is_public(on: &'static Runtime) {

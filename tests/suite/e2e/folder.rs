@@ -21,6 +21,7 @@ pico_support::once!(
     files_that_the_settings_name_are_neither_served_nor_listed,
     invalid_folder_path_or_option_is_an_error,
     folders_are_served_whenever_they_exist,
+    listings_sort_naturally_and_errors_have_a_code,
 );
 
 /// A folder named `public`, next to a file named `secret`, and an agent that serves it as `a`.
@@ -86,6 +87,26 @@ fn files_index_pages_and_listings_are_served(on: &'static Runtime) {
     assert_eq!(site.ask("GET", "/index.html", "").text(), "home");
 }
 
+fn listings_sort_naturally_and_errors_have_a_code(on: &'static Runtime) {
+    let names = ["9", "010", "apple", "IMG2.png", "img10.png", "Zebra"];
+    let site = Site::start(on, &names.map(|name| (name, "")));
+    let listing = site.ask("GET", "/", "").text();
+    let listed = listing.split("<a href=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    assert_eq!(listed.collect::<Vec<_>>(), names);
+
+    let check = |method, status, code: &str| {
+        let json = site.ask(method, "/missing", "x-request-id: id-1\r\n");
+        assert_eq!((json.status, &*json.code()), (status, code));
+        assert!(json.text().contains("id-1") && json.head.get("x-pico-error").is_none());
+        let page = site.ask(method, "/missing", "sec-fetch-mode: navigate\r\n");
+        assert!(page.text().contains(&format!("<dd>{status} {code}</dd>")), "{}", page.text());
+    };
+    check("GET", 404, "not_found");
+    check("DELETE", 405, "method_not_allowed");
+    fs::remove_dir_all(&site.root).unwrap();
+    check("GET", 503, "folder_unavailable");
+}
+
 fn hidden_special_and_outside_files_are_not_served(on: &'static Runtime) {
     let site = Site::start(on, &[(".env", "secret"), (".git/config", "secret"), ("d/ok", "ok")]);
     let links = [
@@ -110,7 +131,7 @@ fn hidden_special_and_outside_files_are_not_served(on: &'static Runtime) {
         /env /git/config /index.html /cycle /fifo /socket /missing";
     for target in targets.split(' ').chain([&*long]) {
         let response = site.ask("GET", target, "");
-        assert_eq!((response.status, &*response.text()), (404, "404 Not Found\n"), "{target}");
+        assert_eq!((response.status, &*response.code()), (404, "not_found"), "{target}");
     }
     assert_eq!(site.ask("GET", "/alias", "").text(), "ok");
     let listing = site.ask("GET", "/", "").text();
@@ -150,7 +171,7 @@ fn single_page_app_gets_its_index_for_pages_but_not_for_assets(on: &'static Runt
     let files = [("index.html", "app"), ("assets/app.js", "js"), ("about.html", "about")];
     let site = Site::with(on, &files, &["--spa"]);
     let (browser, any) = ("accept: text/html,*/*;q=0.8\r\n", "accept: */*\r\n");
-    let missing = "404 Not Found\n";
+    let missing = "not_found";
     for (target, headers, text) in [
         ("/settings/profile?a.js", browser, "app"),
         ("/users/ann.lee", browser, "app"),
@@ -170,7 +191,8 @@ fn single_page_app_gets_its_index_for_pages_but_not_for_assets(on: &'static Runt
         ("/.well-known/openid-configuration", browser, missing),
     ] {
         let response = site.ask("GET", target, headers);
-        assert_eq!(response.text(), text, "{target} {headers}");
+        let found = if text == missing { response.code() } else { response.text() };
+        assert_eq!(found, text, "{target} {headers}");
         assert_eq!(response.status, if text == missing { 404 } else { 200 });
     }
 }

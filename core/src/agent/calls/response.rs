@@ -67,13 +67,15 @@ impl CallContext<'_> {
         if !interim && call.tunnel.is_some() {
             self.calls.outcomes.statuses.add(head.status.as_u16());
         }
+        // A folder's errors are the agent's own, so the node may replace them with its page.
+        let is_own_error = head.status.as_u16() >= 400
+            && self.listeners.backend(call.route.backend).in_process_transport.is_some();
         // The response for a resumable connection is the agent's own, and contains the ticket.
         if !call.is_resumable {
-            rules::strip_hop_by_hop_with(
-                &mut head.fields,
-                rules::upgrades(head.status),
-                rules::is_pico_header,
-            );
+            rules::strip_hop_by_hop_with(&mut head.fields, rules::upgrades(head.status), |name| {
+                rules::is_pico_header(name)
+                    && !(is_own_error && name == rules::ERROR_HEADER.as_bytes())
+            });
         }
         // The restrictions below take precedence, so that a rule cannot publish a private page.
         if let (Some(rules), false) =

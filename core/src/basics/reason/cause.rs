@@ -40,7 +40,7 @@ pub(super) const BAD_SERVICE: Cause = Cause {
     remedy: "Check that the service did not crash. For HTTP, check that the service speaks it, \
              and that the agent uses https:// only if the service does. For PostgreSQL with \
              passthrough, set ssl = on.",
-    page: None,
+    page: Some(INTERRUPTED_PAGE),
 };
 pub(super) const SLOW_SERVICE: Cause = Cause {
     blame: Blame::Server,
@@ -51,7 +51,7 @@ pub(super) const AGENT_LOST: Cause = Cause {
     blame: Blame::Route,
     remedy: "Check whether the service crashed, or the agent lost its tunnel (pico status \
              history).",
-    page: None,
+    page: Some(INTERRUPTED_PAGE),
 };
 pub(super) const NO_AGENT: Cause = Cause {
     blame: Blame::Route,
@@ -85,6 +85,11 @@ pub(super) const NO_KEYS: Cause = Cause {
     remedy: "Check that the node can fetch the token issuer's keys.",
     page: Some(UNAVAILABLE_PAGE),
 };
+pub(super) const NO_FOLDER: Cause = Cause {
+    blame: Blame::Server,
+    remedy: "Check that the agent's folder exists, and that its disk works.",
+    page: Some(UNAVAILABLE_PAGE),
+};
 pub(super) const BUG: Cause =
     Cause { blame: Blame::Server, remedy: "Check the logs of the node and the agent.", page: None };
 
@@ -98,7 +103,7 @@ pub(super) const NO_ACCESS: Cause = Cause {
     remedy: RULE_REMEDY,
     page: Some((
         "Access denied",
-        "This site does not allow access from your network or with your token.",
+        "You do not have access to this page. The site may admit only some networks or tokens.",
     )),
 };
 pub(super) const WRONG_PATH: Cause = Cause {
@@ -138,6 +143,11 @@ pub(super) const CLIENT_LEFT: Cause = Cause {
     page: None,
 };
 
+const INTERRUPTED_PAGE: (&str, &str) = (
+    "This site did not respond",
+    "The site sent no valid response. If you submitted something, check whether it has arrived \
+     before you try again.",
+);
 const UNAVAILABLE_PAGE: (&str, &str) =
     ("Temporarily unavailable", "The request cannot be served now. Try again in a moment.");
 const RULE_REMEDY: &str = "Check the refusing rule (pico explain ENDPOINT), \

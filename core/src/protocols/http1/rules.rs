@@ -234,7 +234,8 @@ pub(crate) const DUPLEX_HEADER: &str = "x-pico-duplex";
 
 /// The internal response header that carries the error code when an agent denies a request, so that
 /// the node can send a browser its error page instead.
-pub(crate) const ERROR_HEADER: &str = "x-pico-error";
+#[doc(hidden)]
+pub const ERROR_HEADER: &str = "x-pico-error";
 
 /// The header that negotiates and resumes a TCP connection (`spec/resumption.md`).
 pub(crate) const RESUME_HEADER: &str = "x-pico-resume";

@@ -55,7 +55,7 @@ impl Connection {
                 Ok(request) => Response::for_request(&request, &server.site, root.as_ref()),
                 Err(status) => Response::from_status(status),
             };
-            if matches!(response.body, Body::Listing(_)) {
+            if matches!(response.body, Body::Listing(..)) {
                 return Ok(Outcome::Listing(response, framing));
             }
             message::encode(response, framing).map(Outcome::Chunk)

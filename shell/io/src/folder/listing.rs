@@ -20,9 +20,16 @@ pub(super) struct Listing {
 /// The first entries of a directory.
 #[derive(Default)]
 struct Entries {
-    /// The size of each entry, by whether it is a file and by its name.
-    sizes: BTreeMap<(bool, String), u64>,
+    sizes: BTreeMap<Position, u64>,
     is_truncated: bool,
+}
+
+/// The place of an entry in a listing. The fields are in the order in which they are compared.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    is_file: bool,
+    natural_key: String,
+    name: String,
 }
 
 impl Listing {
@@ -41,7 +48,7 @@ impl Listing {
         if self.has_parent {
             page += "<tr><td><a href=\"../\">../</a><td>\n";
         }
-        for ((is_file, name), len) in entries.sizes {
+        for (Position { is_file, name, .. }, len) in entries.sizes {
             let (slash, size) = if is_file { ("", format_size(len)) } else { ("/", String::new()) };
             let link = percent_encode(&name);
             let name = escape_html(&name);
@@ -59,16 +66,18 @@ impl Listing {
         for entry in self.directory.path.read_dir()? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
+            let natural_key = natural_key(&name);
             // In a huge directory, most entries need no system call. A link may be a directory.
             if entries.is_truncated
-                && let Some(((last_is_file, last_name), _)) = entries.sizes.last_key_value()
+                && let Some((last, _)) = entries.sizes.last_key_value()
                 && let Ok(kind) = entry.file_type()
-                && (kind.is_file(), &name) > (*last_is_file, last_name)
+                && (kind.is_file(), &natural_key) > (last.is_file, &last.natural_key)
             {
                 continue;
             }
             let Ok(found) = self.root.find_listed(&self.directory, &name, &entry) else { continue };
-            entries.sizes.insert((found.metadata.is_file(), name), found.metadata.len());
+            let position = Position { is_file: found.metadata.is_file(), natural_key, name };
+            entries.sizes.insert(position, found.metadata.len());
             if entries.sizes.len() > ENTRIES_MAX {
                 entries.sizes.pop_last();
                 entries.is_truncated = true;
@@ -76,6 +85,21 @@ impl Listing {
         }
         Ok(entries)
     }
+}
+
+/// Returns a key that sorts names without regard to letter case, and the numbers in them by value.
+fn natural_key(name: &str) -> String {
+    let name = name.to_lowercase();
+    let mut key = String::with_capacity(name.len());
+    let mut rest = name.as_str();
+    while let Some(start) = rest.find(|c: char| c.is_ascii_digit()) {
+        let (text, number) = rest.split_at(start);
+        rest = number.trim_start_matches(|c: char| c.is_ascii_digit());
+        let digits = number[..number.len() - rest.len()].trim_start_matches('0');
+        // A number with more digits is larger. A name has fewer than 1,000 characters.
+        let _ = write!(key, "{text}{:03}{digits}", digits.len());
+    }
+    key + rest
 }
 
 /// The maximum number of entries in a listing, which bounds the memory for one request.

@@ -39,14 +39,14 @@ pub(super) fn encode(response: Response, framing: Framing) -> io::Result<Chunk> 
         Body::None => None,
         Body::Text(text) => Some(text.len() as u64),
         Body::File(_, range) => Some(range.end - range.start),
-        Body::Listing(listing) => return encode(Response::for_listing(listing), framing),
+        Body::Listing(listing, id) => return encode(Response::for_listing(listing, id), framing),
     };
     let mut bytes = BytesMut::with_capacity(INITIAL_CAPACITY);
     write_head(&mut bytes, &response, body_len, framing).map_err(io::Error::other)?;
     let mut rest = None;
     match response.body {
         _ if framing.is_head => {}
-        Body::None | Body::Listing(_) => {}
+        Body::None | Body::Listing(..) => {}
         Body::Text(text) => bytes.extend_from_slice(text.as_bytes()),
         Body::File(file, range) => {
             let download = rest.insert(Download::new(file, range));

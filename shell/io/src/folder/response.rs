@@ -8,7 +8,9 @@ use super::{Site, fallback};
 use http::StatusCode;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimePrinter;
+use pico_core::Reason;
 use pico_core::head::Fields;
+use pico_core::internal::agent::{ERROR_HEADER, error_body};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
@@ -17,6 +19,13 @@ pub(super) struct Request {
     pub(super) method: String,
     pub(super) target: String,
     pub(super) fields: Fields,
+}
+
+impl Request {
+    /// Returns the ID that the node has given the request.
+    fn id(&self) -> &str {
+        self.fields.get("x-request-id").and_then(|id| str::from_utf8(id).ok()).unwrap_or_default()
+    }
 }
 
 /// A response, without the headers that every response has.
@@ -32,15 +41,15 @@ pub(super) enum Body {
     None,
     Text(String),
     File(OpenFile, Range<u64>),
-    /// A placeholder for the result of [`Response::for_listing`].
-    Listing(Box<Listing>),
+    /// A placeholder for the result of [`Response::for_listing`], with the request's ID.
+    Listing(Box<Listing>, String),
 }
 
 impl Response {
     /// Creates the response to `request` from a folder. `root` is `None` if the folder is missing.
     pub(super) fn for_request(request: &Request, site: &Site, root: Option<&Root>) -> Self {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
-            return Self::from_status(StatusCode::METHOD_NOT_ALLOWED)
+            return Self::error(Reason::MethodNotAllowed, request.id())
                 .with_header("allow", "GET, HEAD");
         }
         let target = match &site.mount_prefix {
@@ -49,31 +58,39 @@ impl Response {
         };
         // With 404, crawlers and sync clients would conclude that the files were deleted.
         let Some(root) = root else {
-            return Self::from_status(StatusCode::SERVICE_UNAVAILABLE);
+            return Self::error(Reason::FolderUnavailable, request.id());
         };
         let response = match target {
             None => not_found(root),
             Some(target) => match look_up(request, site, root, &target) {
-                Err(error) if status_for_error(&error) == StatusCode::NOT_FOUND => {
+                Err(error) if reason_for_error(&error) == Reason::NotFound => {
                     respond_missing(request, site, root, &target)
                 }
                 other => other,
             },
         };
-        response.unwrap_or_else(|error| Self::from_status(status_for_error(&error)))
+        response.unwrap_or_else(|error| Self::error(reason_for_error(&error), request.id()))
     }
 
     /// Reads a directory, which can take long, and creates the response that lists it.
-    pub(super) fn for_listing(listing: &Listing) -> Self {
+    pub(super) fn for_listing(listing: &Listing, request_id: &str) -> Self {
         match listing.render() {
             Ok(page) => Self::text(StatusCode::OK, HTML_TYPE, page),
-            Err(error) => Self::from_status(status_for_error(&error)),
+            Err(error) => Self::error(reason_for_error(&error), request_id),
         }
     }
 
     /// Creates a response whose body only repeats its status.
     pub(super) fn from_status(status: StatusCode) -> Self {
         Self::text(status, "text/plain; charset=utf-8", format!("{status}\n"))
+    }
+
+    /// Creates a JSON error, which the node replaces with its error page for a browser.
+    fn error(reason: Reason, request_id: &str) -> Self {
+        let codes = reason.codes();
+        let status = StatusCode::from_u16(codes.status).expect("every reason has a valid status");
+        Self::text(status, "application/json", error_body(&reason, codes.code, request_id))
+            .with_header(ERROR_HEADER, codes.code)
     }
 
     fn text(status: StatusCode, content_type: &str, text: String) -> Self {
@@ -128,7 +145,7 @@ fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::
         return serve_file(request, root, &index?, INDEX_PAGE);
     }
     let listing = Listing::new(root.clone(), directory, site.prefix(), target);
-    Ok(Response::new(StatusCode::OK, Body::Listing(Box::new(listing))))
+    Ok(Response::new(StatusCode::OK, Body::Listing(Box::new(listing), request.id().into())))
 }
 
 /// Responds to a request for a visible path that does not exist.
@@ -224,13 +241,13 @@ fn content_type(_: &str) -> String {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "`ErrorKind` has dozens of variants")]
-fn status_for_error(error: &io::Error) -> StatusCode {
+fn reason_for_error(error: &io::Error) -> Reason {
     match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::InvalidFilename => {
-            StatusCode::NOT_FOUND
+            Reason::NotFound
         }
-        ErrorKind::PermissionDenied => StatusCode::FORBIDDEN,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
+        ErrorKind::PermissionDenied => Reason::Forbidden,
+        _ => Reason::FolderUnavailable,
     }
 }
 

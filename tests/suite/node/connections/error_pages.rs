@@ -85,8 +85,11 @@ fn new_error_page_template_applies_to_open_connections() {
 
 #[test]
 fn error_reported_by_the_agent_gets_an_html_error_page() {
-    for (reason, title) in [(Reason::ServiceUnreachable, "is down"), (Reason::Paused, "is paused")]
-    {
+    for (reason, title) in [
+        (Reason::ServiceUnreachable, "is down"),
+        (Reason::Paused, "is paused"),
+        (Reason::BadResponse, "did not respond"),
+    ] {
         let mut rig = Rig::new(1);
         let mut agent = Agent::online(&mut rig, 0, "a");
         let client = rig.ask(0, &get("GET", NAVIGATE));
