@@ -114,6 +114,14 @@ impl Hosts {
         exact.cloned().chain(wildcard).collect()
     }
 
+    /// Iterates over the endpoints of the custom domains and wildcards that contain `part`.
+    pub(super) fn endpoints_with_name_part(&self, part: &str) -> impl Iterator<Item = &EndpointId> {
+        let in_file = self.file.exact.iter().chain(&self.file.wildcards);
+        let in_file = in_file.map(|(name, endpoint)| (name.as_str(), endpoint));
+        let all = in_file.chain(self.managed.domains.iter());
+        all.filter(move |(name, _)| name.contains(part)).map(|(_, endpoint)| endpoint)
+    }
+
     /// Returns the endpoint or pattern for the text of a pattern that is really a host name.
     pub(crate) fn endpoint_of_host(
         &self,

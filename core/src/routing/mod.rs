@@ -80,6 +80,7 @@ mod peers;
 mod public_url;
 mod replicas;
 pub(crate) mod routes;
+mod search;
 mod selector;
 mod sessions;
 mod shortcuts;
@@ -109,6 +110,8 @@ pub(crate) use public_url::port_url;
 pub(crate) use replicas::{Condition, ReplicaRoute, ReplicaSet};
 pub(crate) use routes::Route;
 pub use routes::{RouteChange, Routes, Target, Upstream};
+#[doc(hidden)]
+pub use search::Search;
 pub(crate) use selector::Selector;
 pub(crate) use sessions::LoadTag;
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;

@@ -58,6 +58,8 @@ pub struct Row {
     pub undeclared: bool,
     pub upstreams: u64,
     pub unavailable: u64,
+    pub standby: u64,
+    pub sticky: bool,
     pub nodes: Vec<String>,
     pub nodes_total: usize,
     pub state: Text,

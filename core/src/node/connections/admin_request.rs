@@ -140,6 +140,11 @@ impl IncomingRequest {
             Err(Reason::Unauthenticated) if self.port != Port::Admin => {
                 refuse(Reason::Unauthenticated, ONLY_CREDENTIALS_MESSAGE)
             }
+            Err(Reason::Unauthenticated)
+                if contains_invite(&String::from_utf8_lossy(token.as_bytes())) =>
+            {
+                refuse(Reason::Unauthenticated, INVALID_INVITE_MESSAGE)
+            }
             Err(reason) => fail(reason),
         })
     }
@@ -270,6 +275,8 @@ const TENANT_BODY_MAX_BYTES: usize = 64 << 10;
 const SUSPENDED_MESSAGE: &str = "the credential's tenant is suspended; ask the server's operator";
 const INVALID_CREDENTIAL_MESSAGE: &str =
     "a valid credential with the scope read or manage is required";
+const INVALID_INVITE_MESSAGE: &str =
+    "a valid admin invite, or one with the scope read or manage, is required";
 
 /// The error message for other tokens on the proxy port.
 const ONLY_CREDENTIALS_MESSAGE: &str = "a valid credential with the scope read or manage is \

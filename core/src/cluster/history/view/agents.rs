@@ -1,12 +1,12 @@
 //! The connected agents of the whole cluster.
 
-use super::{Page, View, api, contains_ignore_case, non_empty};
+use super::{Page, View, api, non_empty};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
 use crate::cluster::history::summary::OpenEntry;
 use crate::cluster::history::{Millis, millis};
-use crate::routing::{AgentState, EndpointId, Target};
+use crate::routing::{AgentState, EndpointId, Search, Target};
 use data_encoding::HEXLOWER;
 use ipnet::IpNet;
 
@@ -22,7 +22,7 @@ pub struct AgentFilter {
     /// A network that contains the agent's address.
     pub network: Option<IpNet>,
     /// A part of the agent's name or subject, or of one of its endpoints.
-    pub search: Option<String>,
+    pub search: Option<Search>,
     /// Whether the agent is older than this node.
     pub outdated: Option<bool>,
     /// Whether the agent's token is near the end of its lifetime.
@@ -52,9 +52,10 @@ impl AgentFilter {
         };
         let expires_within =
             |within| process.token.is_some_and(|token| token.expires <= now + millis(within));
-        let is_found = |part: &String| {
-            let endpoints = process.endpoints().map(EndpointId::as_str);
-            endpoints.chain([name.as_str(), subject]).any(|text| contains_ignore_case(text, part))
+        let is_found = |search: &Search| {
+            search.matches_name(name)
+                || search.matches_name(subject)
+                || process.endpoints().any(|id| search.matches_endpoint(id))
         };
         self.subject.as_ref().is_none_or(|wanted| wanted == subject)
             && self.version.as_ref().is_none_or(is_version)

@@ -244,10 +244,3 @@ impl View<'_> {
 fn non_empty(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| text.into())
 }
-
-/// Returns whether `text` contains `part`, ignoring the case of ASCII letters.
-fn contains_ignore_case(text: &str, part: &str) -> bool {
-    let text = text.as_bytes();
-    let part = part.as_bytes();
-    part.is_empty() || text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
-}

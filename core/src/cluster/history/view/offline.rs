@@ -3,17 +3,16 @@
 use super::endpoint::refusal_items;
 use super::lifetime::Lifetime;
 use super::unattributed::FailureIndex;
-use super::{Page, Participants, View, Window, api, contains_ignore_case};
-use crate::basics::prelude::*;
+use super::{Page, Participants, View, Window, api};
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Millis};
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, Search};
 
 /// Selects offline endpoints.
 #[derive(Clone, Default, Debug)]
 pub struct OfflineFilter {
-    /// A part of the endpoint's name.
-    pub search: Option<String>,
+    /// A part of the endpoint's ID or of one of its host names.
+    pub search: Option<Search>,
     /// The reason of the disconnection or of the latest refusal.
     pub reason: Option<Cause>,
 }
@@ -38,11 +37,7 @@ impl View<'_> {
                 && refusal.map_or(row.since_ms, |refusal| refusal.last_ms) >= from
         };
         let found = self.summaries().filter_map(|(id, summary, is_online)| {
-            if is_online
-                || !filter
-                    .search
-                    .as_ref()
-                    .is_none_or(|search| contains_ignore_case(id.as_str(), search))
+            if is_online || !filter.search.as_ref().is_none_or(|search| search.matches_endpoint(id))
             {
                 return None;
             }

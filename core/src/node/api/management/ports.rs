@@ -300,10 +300,11 @@ fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(
         Some(_) => "is assigned outside of any tenant".into(),
         None => "was released less than 30 days ago".into(),
     };
-    Err(Error::conflict(format!(
+    let why = format!(
         "port {number} {state}, so other clients may still connect to it; choose another port, or \
          take this one with force (pico port add --force)"
-    )))
+    );
+    Err(Error::conflict(why).with_detail("field", "force"))
 }
 
 /// Saves an entry, and describes the change to the audit log in the terms of the API.

@@ -64,8 +64,7 @@ impl Resize {
             numbers.remove(number);
         }
         if numbers.len() > requested_count {
-            let why =
-                format!("{} ports of {name} have an endpoint; delete some first", numbers.len());
+            let why = format!("{name} uses {} of its ports; delete some first", numbers.len());
             return Err(Error::conflict(why).with_detail("field", "ports"));
         }
         Ok(Self { port_numbers: numbers, writes, requested_count })

@@ -6,15 +6,22 @@ use super::transaction::{common_fields, to_json_fields};
 use super::{Body, Error, Output, Transaction, names, rule_effects, users};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
+use crate::access::endpoints::rules::managed_rules_for;
 use crate::basics::prelude::*;
 use crate::cluster::management::{Entry, owning_tenant, tenant_rule_records};
 use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
-use crate::routing::PlainNames as _;
+use crate::routing::{EndpointId, PlainNames as _};
 use serde_json::{Map, Value, json};
 
 pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
-    let filter = Filter::parse(tx, tx.parameters()?, &["active", "overridden", "conflict"])?;
+    let mut parameters = tx.parameters()?;
+    let endpoint: Option<EndpointId> = parameters.take_parsed("endpoint")?;
+    let filter = Filter::parse(tx, parameters, &["active", "overridden", "conflict"])?;
+    let rules = &tx.registry().rules;
+    let wanted: Option<Vec<_>> = endpoint.map(|id| {
+        managed_rules_for(rules, id.as_str()).map(|rule| rule.endpoint.as_str()).collect()
+    });
     let listing = &filter.page_request;
     let all: &mut dyn Iterator<Item = &Record> = match &listing.tenant {
         Some(name) if !tx.has_plain_names() => {
@@ -22,7 +29,10 @@ pub(in crate::node) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
         }
         Some(_) | None => &mut tx.records.iter_prefix(Kind::RULE, String::new(), &listing.after),
     };
-    let keys = all.map(Record::key_text).filter(|key| tx.registry().rules.get(key).is_some());
+    let keys = all.map(Record::key_text).filter(|key| match &wanted {
+        Some(wanted) => wanted.contains(key),
+        None => rules.get(key).is_some(),
+    });
     let keys = keys.filter(|key| !tx.has_plain_names() || tx.require_owner(key).is_ok());
     Ok(filter.build_page("rules", keys, |key| {
         let entry = read_entry(tx, key);

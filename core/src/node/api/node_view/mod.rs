@@ -27,7 +27,7 @@ use crate::node::model::config::NodeConfig;
 use crate::node::model::snapshot::Snapshot;
 use crate::node::model::status::HealthMetrics;
 use crate::proxy::traffic::{STEPS, Store};
-use crate::routing::{RouteKey, Routes, Target, Upstream};
+use crate::routing::{RouteKey, Routes, Search, Target, Upstream};
 
 /// The state of a node's control plane at one moment.
 pub(in crate::node) struct NodeView<'a> {
@@ -134,6 +134,11 @@ impl<'a> NodeView<'a> {
         let agents = self.access().agents_of(key.id.as_str(), key.protocol);
         let is_declared = agents == Agents::Offline || agents.is_declared(key.protocol);
         self.snapshot.urls(self.config.public_url.as_ref(), key, is_declared)
+    }
+
+    /// Extends a search to the host names that this node routes.
+    pub(in crate::node) fn search_hosts(&self, search: &Search) -> Search {
+        search.with_hosts(&self.snapshot.rules.hosts, self.config.public_url.as_ref())
     }
 
     /// Returns whether an endpoint has a tunnel on a node that this node cannot reach.

@@ -9,7 +9,7 @@ use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
 use crate::cluster::history::view::{AgentFilter, OfflineFilter, Window};
 use crate::node::api::node_view::NodeView;
-use crate::routing::{AgentState, EndpointId, RouteKey};
+use crate::routing::{AgentState, EndpointId, RouteKey, Search};
 use ipnet::IpNet;
 
 /// A query for one of the lists in the history.
@@ -36,7 +36,7 @@ impl HistoryQuery {
 
     pub(crate) fn offline(_: &str, parameters: &mut Parameters) -> Result<Self, QueryError> {
         let reason = parameters.take_with("reason", Cause::from_name)?;
-        let filter = OfflineFilter { search: parameters.take("search"), reason };
+        let filter = OfflineFilter { search: parse_search(parameters), reason };
         Ok(Self::Offline(filter, parse_window(parameters)?))
     }
 
@@ -53,7 +53,7 @@ impl HistoryQuery {
             subject: parameters.take("subject"),
             version: parameters.take("version"),
             network: parameters.take_with("address", network)?,
-            search: parameters.take("search"),
+            search: parse_search(parameters),
             outdated: parameters.take_parsed("outdated")?,
             expiring: parameters.take_parsed("expiring")?,
             expires_within: parameters.take_parsed("expires_within")?.map(Duration::from_secs),
@@ -82,10 +82,22 @@ impl Query for HistoryQuery {
         Ok(match self {
             Self::Endpoint(id, window) => Answer::json(&view.endpoint(cx.now, id, *window)),
             Self::Unattributed(window) => Answer::json(&view.unattributed(cx.now, *window)),
-            Self::Offline(filter, window) => Answer::json(&view.offline(cx.now, filter, *window)),
-            Self::Agents(filter, limit) => Answer::json(&view.agents(cx.now, filter, *limit)),
+            Self::Offline(filter, window) => {
+                let search = filter.search.as_ref().map(|search| node.search_hosts(search));
+                let filter = OfflineFilter { search, ..*filter };
+                Answer::json(&view.offline(cx.now, &filter, *window))
+            }
+            Self::Agents(filter, limit) => {
+                let search = filter.search.as_ref().map(|search| node.search_hosts(search));
+                let filter = AgentFilter { search, ..filter.clone() };
+                Answer::json(&view.agents(cx.now, &filter, *limit))
+            }
         })
     }
+}
+
+fn parse_search(parameters: &mut Parameters) -> Option<Search> {
+    parameters.take("search").as_deref().map(Search::from)
 }
 
 fn parse_window(parameters: &mut Parameters) -> Result<Window, QueryError> {

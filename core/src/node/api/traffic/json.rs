@@ -63,6 +63,8 @@ impl<'a> Writer<'a> {
             undeclared: self.node.access().is_undeclared(endpoint),
             upstreams,
             unavailable: upstreams - available,
+            standby: listed.standby,
+            sticky: listed.sticky,
             nodes: listed.nodes,
             nodes_total: listed.nodes_total,
             state: state.name().into(),

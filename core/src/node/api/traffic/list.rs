@@ -1,21 +1,21 @@
 //! `/status/traffic/endpoints`: searches, sorts and pages the endpoints with their traffic.
 
 use super::json::Writer;
-use super::part::{RankedEndpoint, Ranking, TrafficPart, matches_search, part_endpoint_limit};
+use super::part::{RankedEndpoint, Ranking, TrafficPart, part_endpoint_limit};
 use super::{compare_by_name, parse_choice, parse_window, sorted_page};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::query::{Answer, Context, Parameters, Query, QueryError};
 use crate::proxy::traffic::{SortKey, State};
-use crate::routing::RouteKey;
+use crate::routing::{RouteKey, Search};
 use core::cmp::Ordering;
 
 /// The query for one page of endpoints.
 #[derive(Clone, Debug)]
 pub(in crate::node) struct ListQuery {
     window_steps: u64,
-    search: String,
+    search: Search,
     states: Option<&'static [State]>,
     /// The order of the list, or `None` to sort by name.
     sort_key: Option<SortKey>,
@@ -47,7 +47,7 @@ impl ListQuery {
         let ascending = parse_choice(parameters, "order", &[("asc", true), ("desc", false)])?;
         Ok(Self {
             window_steps: parse_window(parameters)?,
-            search: parameters.take("search").unwrap_or_default().trim().to_ascii_lowercase(),
+            search: parameters.take("search").as_deref().map(Search::from).unwrap_or_default(),
             states: parse_choice(parameters, "state", &states)?,
             sort_key,
             ascending: ascending.unwrap_or(sort_key.is_none()),
@@ -70,16 +70,18 @@ impl Query for ListQuery {
     type Part = TrafficPart;
 
     fn gather_node(&self, node: &NodeView<'_>, cx: &Context<'_>, part: &mut TrafficPart) {
-        part.add_node_details(node, |key| {
-            cx.tenant_filter().includes(&key.id) && matches_search(key, &self.search)
-        });
+        let search = node.search_hosts(&self.search);
+        let is_listed = |key: &RouteKey| {
+            cx.tenant_filter().includes(&key.id) && search.matches_endpoint(&key.id)
+        };
+        part.add_node_details(node, is_listed);
         let wants_problems =
             self.states.is_some_and(|all| all.iter().any(|state| *state > State::Ok));
         let (rank, ascending) = match self.sort_key {
             Some(rank) if !wants_problems => (rank, self.ascending),
             Some(_) | None => (SortKey::State, !wants_problems),
         };
-        let mut candidates = part.candidates(node, cx, (self.window_steps, &self.search), rank);
+        let mut candidates = part.candidates(node, cx, (self.window_steps, &search), rank);
         if !(part.truncated && self.ignores_traffic()) {
             let count = part_endpoint_limit(node);
             return part.include_top(
@@ -93,9 +95,7 @@ impl Query for ListQuery {
         }
         // All nodes have nearly the same routes, so each can tell which endpoints are on the page.
         let all = node.routes.entries().map(|(endpoint, _)| endpoint);
-        let mut all: Vec<_> = all
-            .filter(|key| cx.tenant_filter().includes(&key.id) && matches_search(key, &self.search))
-            .collect();
+        let mut all: Vec<_> = all.filter(|key| is_listed(key)).collect();
         let offset = self.offset.saturating_sub(MARGIN);
         let limit = self.limit + 2 * MARGIN;
         for endpoint in
@@ -125,7 +125,8 @@ impl Query for ListQuery {
         };
         let is_wanted =
             |one: &RankedEndpoint<'_>| self.states.is_none_or(|all| all.contains(&one.state));
-        let all = ranking.endpoints(node.routes, cx.tenant_filter(), &self.search);
+        let search = node.search_hosts(&self.search);
+        let all = ranking.endpoints(node.routes, cx.tenant_filter(), &search);
         let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
         let total = all.len();
         let listed =

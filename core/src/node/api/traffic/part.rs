@@ -8,7 +8,7 @@ use crate::node::api::node_view::NodeView;
 use crate::node::api::query::Context;
 use crate::protocols::protection::Restriction;
 use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
-use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
+use crate::routing::{RouteKey, Routes, Search, TenantFilter, Upstream};
 use core::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 
@@ -96,7 +96,8 @@ impl TrafficPart {
     pub(in crate::node) fn worst_endpoints(node: &NodeView<'_>, cx: &Context<'_>) -> Self {
         let window = WINDOW_DEFAULT_SECONDS / STEP_SECONDS;
         let mut part = Self { slow: node.config.slow_request, ..Self::default() };
-        let all = part.candidates(node, cx, (window, ""), SortKey::State).into_iter();
+        let all =
+            part.candidates(node, cx, (window, &Search::default()), SortKey::State).into_iter();
         // Requests for endpoints that have shut down must not displace those for online endpoints.
         let (offline, online): (Vec<_>, Vec<_>) =
             all.partition(|(_, key)| node.routes.upstreams(key).is_empty());
@@ -122,7 +123,8 @@ impl TrafficPart {
     ) {
         let ranking = Ranking::new(self, node);
         let none = Activity::default();
-        let all = ranking.endpoints(node.routes, cx.tenant_filter(), "");
+        let search = Search::default();
+        let all = ranking.endpoints(node.routes, cx.tenant_filter(), &search);
         for one in all.filter(|one| one.state > State::Ok || one.state == State::Stopped) {
             let activity = self.endpoints.get(one.endpoint.encode().as_str()).unwrap_or(&none);
             if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
@@ -153,17 +155,17 @@ impl TrafficPart {
         }
     }
 
-    /// Returns a node's active endpoints whose ID contains `search`, with estimates of their `rank`.
+    /// Returns a node's active endpoints that match `search`, with estimates of their `rank`.
     pub(super) fn candidates<'a>(
         &mut self,
         node: &NodeView<'a>,
         cx: &Context<'_>,
-        (window, search): (u64, &str),
+        (window, search): (u64, &Search),
         rank: SortKey,
     ) -> Vec<(u64, &'a RouteKey)> {
         let active = node.traffic.active_endpoints(cx.tenant_filter(), cx.now, window, rank);
         let found: Vec<_> = active
-            .filter(|(_, key)| matches_search(key, search) && !node.is_doctor_test(key))
+            .filter(|(_, key)| search.matches_endpoint(&key.id) && !node.is_doctor_test(key))
             .collect();
         self.active = to_u64(found.len());
         self.truncated = found.len() > part_endpoint_limit(node);
@@ -237,15 +239,15 @@ impl Ranking {
         Self(part.endpoints.iter().filter_map(values).collect())
     }
 
-    /// Iterates over the endpoints that have an upstream or traffic, and whose ID contains `search`.
+    /// Iterates over the endpoints that have an upstream or traffic, and that match `search`.
     pub(super) fn endpoints<'a>(
         &'a self,
         routes: &'a Routes,
         tenant: TenantFilter<'a>,
-        search: &'a str,
+        search: &'a Search,
     ) -> impl Iterator<Item = RankedEndpoint<'a>> {
         let is_wanted =
-            move |key: &RouteKey| tenant.includes(&key.id) && matches_search(key, search);
+            move |key: &RouteKey| tenant.includes(&key.id) && search.matches_endpoint(&key.id);
         let quiet = routes.entries().filter(move |(key, _)| is_wanted(key));
         let quiet =
             quiet.filter(|(key, _)| !self.0.contains_key(*key)).map(|(endpoint, targets)| {
@@ -319,11 +321,6 @@ fn own_restrictions(node: &NodeView<'_>, key: &RouteKey) -> Vec<Restriction> {
 /// node spends, however many endpoints and nodes there are.
 pub(super) fn part_endpoint_limit(node: &NodeView<'_>) -> usize {
     to_usize((to_u64(MERGED_MAX) / node.cluster.size()).clamp(200, 2_000))
-}
-
-/// Returns whether the ID of the endpoint with this routing key contains `search`.
-pub(super) fn matches_search(key: &RouteKey, search: &str) -> bool {
-    search.is_empty() || key.id.as_str().contains(search)
 }
 
 /// The maximum number of endpoints in the merged parts.

@@ -9,6 +9,7 @@ use crate::cluster::api::traffic as api;
 use crate::node::api::node_view::NodeView;
 use crate::node::api::query::{Answer, Context, Parameters, Query, QueryError};
 use crate::proxy::traffic::{SortKey, State};
+use crate::routing::Search;
 
 /// The query for the cluster's traffic.
 #[derive(Clone, Debug)]
@@ -38,7 +39,7 @@ impl Query for SummaryQuery {
         }
         let ranks = [SortKey::State, SortKey::Requests, SortKey::Latency, SortKey::Errors];
         for rank in ranks {
-            let mut candidates = part.candidates(node, cx, (window, ""), rank);
+            let mut candidates = part.candidates(node, cx, (window, &Search::default()), rank);
             let count = part_endpoint_limit(node) / if part.truncated { ranks.len() } else { 1 };
             part.include_top(node, cx, window, &mut candidates, count, false);
             if !part.truncated {
@@ -59,7 +60,8 @@ impl Query for SummaryQuery {
     ) -> Result<Answer, QueryError> {
         let writer = Writer::new(node, cx, self.window_steps, &part);
         let ranking = Ranking::new(&part, node);
-        let all = ranking.endpoints(node.routes, cx.tenant_filter(), "");
+        let search = Search::default();
+        let all = ranking.endpoints(node.routes, cx.tenant_filter(), &search);
         let notable: Vec<RankedEndpoint<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
         let offline = count(State::Offline) + count(State::Stopped);

@@ -55,7 +55,7 @@ pub(super) fn add_top_args(command: Command) -> Command {
         option("since", "DURATION", "Period to cover, from 10s to 15m [default: 5m]"),
         option("sort", "ORDER", "Show one list of all endpoints in this order")
             .value_parser(orders),
-        option("search", "TEXT", "List the endpoints whose ID contains this text"),
+        option("search", "TEXT", "List the endpoints whose ID or host name contains this text"),
         option("limit", "NUMBER", "Maximum number of rows [default: 5, or 100 in one list]"),
     ])
 }
