@@ -1,11 +1,14 @@
-//! A vendor's backend manages a customer on three nodes, with nothing but HTTP.
+//! A vendor's backend manages a customer on three nodes, with nothing but HTTP. The customer also
+//! uses the dashboard.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 #![cfg(target_os = "linux")]
 
+use crate::dashboard::submit;
 use crate::dns::Hosts;
 use crate::tokens::{KEY, own};
 use pico_support::e2e::{
-    Agent, Client, Https, Pebble, Runtime, Server, Service, reserved_address, skip_without, until,
+    Agent, Browser, Client, Https, Pebble, Runtime, Server, Service, reserved_address,
+    skip_without, until,
 };
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -67,6 +70,8 @@ fn vendor_manages_a_customer_from_onboarding_to_removal(on: &'static Runtime) {
         vendor.await_domain(host, |domain| domain["verified"] == true);
     }
 
+    let has_added = add_a_domain_in_the_dashboard(&vendor, token);
+
     until("the usage", || {
         let usage = vendor.call("GET /usage?tenant=acme", &Value::Null);
         let days = usage["usage"].as_array().unwrap().iter();
@@ -78,7 +83,35 @@ fn vendor_manages_a_customer_from_onboarding_to_removal(on: &'static Runtime) {
     for list in ["tenants", "rules", "domains"] {
         assert_eq!(vendor.call(&format!("GET /{list}"), &Value::Null)[list], json!([]));
     }
-    assert_eq!(vendor.pebble.issued(), 1, "the claimed names have no addresses");
+    let expected = 1 + usize::from(has_added);
+    assert_eq!(vendor.pebble.issued(), expected, "the other claimed names have no addresses");
+}
+
+/// Creates the DNS record that the form asks for, and waits for the certificate. Returns `false` if
+/// there is no browser.
+fn add_a_domain_in_the_dashboard(vendor: &Vendor, token: &str) -> bool {
+    let Some(mut browser) = Browser::start() else { return false };
+    let (node, host) = (&vendor.nodes[vendor.turn.get()], "shop.customer.test");
+    browser.open(&format!("http://{}/#/domains?prefix=shop", node.admin));
+    submit(&mut browser, "#token", token);
+    browser.click("#view .primary");
+    browser.fill("[name=name]", host);
+    submit(&mut browser, "[name=endpoint]", "acme-api");
+    browser.wait_for_text("dialog .record", "shop.customer.test CNAME acme-api.pico.test");
+    browser.click("dialog .buttons button");
+    browser.wait_for_text("td", "unverified");
+
+    let record = (encode("shop.customer.test."), CNAME, encode("acme-api.pico.test."));
+    vendor.records.lock().unwrap().push(record);
+    vendor.hosts.say(&format!("127.0.0.1 acme-api.pico.test {HOST} {host}\n"));
+    browser.click("[aria-label^=Edit]");
+    browser.click("dialog .primary");
+    browser.wait_for_text("td .badge", "active");
+    until("the certificate", || {
+        vendor.https.get(node.proxy, host, "/").is_ok_and(|response| response.status == 200)
+    });
+    vendor.served.set(vendor.served.get() + 1);
+    true
 }
 
 /// A cluster with its CA and DNS, and the backend's state.

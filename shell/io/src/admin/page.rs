@@ -32,13 +32,13 @@ const MODULES: [&str; 24] = [
     include_str!("page/endpoints.js"),
     include_str!("page/agents.js"),
     include_str!("page/requests.js"),
-    include_str!("page/endpoint.js"),
     include_str!("page/nodes.js"),
     include_str!("page/dialogs.js"),
     include_str!("page/manage.js"),
     include_str!("page/credentials.js"),
     include_str!("page/tenants.js"),
     include_str!("page/rules.js"),
+    include_str!("page/endpoint.js"),
     include_str!("page/domains.js"),
     include_str!("page/ports.js"),
     include_str!("page/usage.js"),
@@ -66,7 +66,6 @@ pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
 
 /// Describes the keys of a rule for the form in `rules.js`.
 fn rule_keys() -> Value {
-    let describe =
-        |key: &Key| json!({"name": key.name, "help": key.help, "item": key.item_placeholder()});
+    let describe = |key: &Key| json!({"name": key.name, "help": key.help, "isList": key.placeholder().is_some()});
     KEYS.iter().map(describe).collect()
 }

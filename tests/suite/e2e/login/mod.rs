@@ -6,12 +6,13 @@ mod provider;
 mod variations;
 mod visitor;
 
+use crate::dashboard::submit;
 use crate::issuer::Signer;
 use crate::revoke::operate;
-use crate::tokens::{Folder, KEY, now};
+use crate::tokens::{Folder, KEY, now, own};
 use jsonwebtoken::Algorithm;
 use pico_io::login::claims::verified_email;
-use pico_support::e2e::{Agent, Response, Runtime, Server, Service, Upgrades, until};
+use pico_support::e2e::{Agent, Browser, Response, Runtime, Server, Service, Upgrades, until};
 use provider::{CLIENT_ID, CONFIDENTIAL, ClientAuth, Mode, Provider, SECRET, merge};
 use serde_json::{Value, json};
 use visitor::{NAVIGATION, Visitor};
@@ -27,6 +28,7 @@ pico_support::once!(
     github_supplies_the_primary_address_organizations_and_teams,
     client_secret_is_rotated_without_a_restart,
     configuration_mistakes_are_reported,
+    rule_from_the_dashboard_requires_a_login,
 );
 
 const SHOP: &str = "https://shop.pico.test/head";
@@ -81,6 +83,26 @@ impl Rig {
     #[track_caller]
     fn log_in(&self, node: &Server) -> Response {
         Visitor::default().log_in(&[node], &self.provider, SHOP)
+    }
+}
+
+fn rule_from_the_dashboard_requires_a_login(on: &'static Runtime) {
+    let Some(mut browser) = Browser::start() else { return };
+    let rig = Rig::new(on);
+    rig.folder.write("rules", "- {endpoint: unknown, access: login, allow: ['*@example.com']}");
+    let node = rig.discovered_node(&["--admin.auth.keys-file", &rig.folder.write("keys", KEY)]);
+    let _agent = rig.agent(&node, "shop");
+    browser.open(&format!("http://{}/#/rules?endpoint=shop", node.admin));
+    submit(&mut browser, "#token", &own("pico-admin", &[], 3_600));
+    for (button, allow, status) in
+        [("#view .primary", "group:Sales Team", 403), ("td button", "*@example.com", 200)]
+    {
+        browser.click(button);
+        browser.fill("[name=allow]", &format!("bob@example.org, {allow}"));
+        browser.click("dialog .primary");
+        browser.wait_for_text("td", allow);
+        browser.eval("document.querySelector('dialog')?.remove()");
+        assert_eq!(rig.log_in(&node).status, status, "{allow}");
     }
 }
 

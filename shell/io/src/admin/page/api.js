@@ -14,15 +14,26 @@ const CLUSTER_WARNINGS = ["nodes_unreachable", "node_isolated", "catching_up"];
 const cache = new Map();
 let clockOffset = 0;
 
+/** The node has refused a request. `body` has the `error` and its details, such as the `field`. */
+export class Refusal extends Error {
+  constructor(body) {
+    super(body.error);
+    this.body = body;
+  }
+}
+
 /** The node requires a token, or has rejected the stored one. */
-export class Unauthorized extends Error {}
+export class Unauthorized extends Refusal {}
 
 /** A change is refused until the user accepts the `access_changes` and `warnings` in `body`. */
-export class ConfirmationRequired extends Error {
-  /** `confirm` repeats the request, and returns its response body. */
-  constructor(body, confirm) {
-    super(body.error);
-    Object.assign(this, { body, confirm });
+export class ConfirmationRequired extends Refusal {
+  /**
+   * `confirm` repeats the request, and returns its response body. `question` and `verb` replace the
+   * dialog's general wording.
+   */
+  constructor(body, confirm, { question, verb } = {}) {
+    super(body);
+    Object.assign(this, { confirm, question, verb });
   }
 }
 
@@ -44,35 +55,64 @@ export const identity = {};
 export const objectPath = (...segments) => `/${segments.map(encodeURIComponent).join("/")}`;
 
 /**
- * Fetches a path under `status/`, or from the root of the API if it starts with `/`. Throws if the
- * node is unreachable or requires another token.
+ * Fetches a path under `status/`, or from the root of the API if it starts with `/`. Returns the
+ * `text` of a successful response, or else the `error`. Throws if the node is unreachable or
+ * requires another token.
  */
-export async function fetchFromNode(target, { token = storedToken(), ...options } = {}) {
+async function fetchFromNode(target, { token = storedToken(), ...options } = {}) {
   const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
   // The URL is relative, because the page can be served under a prefix.
   const url = target.startsWith("/") ? `.${target}` : `status/${target}`;
-  const response = await fetch(url, {
-    ...options,
-    cache: "no-store",
-    headers,
-    signal: AbortSignal.timeout(TIMEOUT_MS),
-  });
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  let response;
+  let error;
+  try {
+    response = await fetch(url, { ...options, cache: "no-store", headers, signal });
+    if (response.ok) return { text: await response.text() };
+    error = await response.json();
+  } catch {
+    // The error is reported below. A proxy's error page, which is not JSON, also ends here.
+  }
+  if (typeof error?.error !== "string") {
+    const status = response?.ok === false ? ` (status ${response.status})` : "";
+    throw new Error(`no response has arrived from the node${status}`);
+  }
   // On other paths, 403 means only that the token's scope is too narrow.
   if (response.status === 401 || (response.status === 403 && target === "/whoami"))
-    throw new Unauthorized();
-  return response;
+    throw new Unauthorized(error);
+  return { error };
 }
 
-/** Sends a change, and returns the response body. Throws the node's message if it refuses. */
+/** Fetches a document in any format, and throws the node's refusal. */
+export async function fetchText(target) {
+  const { text, error } = await fetchFromNode(target);
+  if (error) throw new Refusal(error);
+  return text;
+}
+
+// The fields that override a conflict. The node explains such a conflict, and then advises the field.
+const OVERRIDES = new Map([
+  ["adopt", "Give the names to the tenant"],
+  ["force", "Take the port"],
+]);
+
+/** Sends a change, and returns the response body. Throws the node's refusal. */
 export async function send(method, target, fields, condition = {}) {
   const headers = { "content-type": "application/json", prefer: "handling=strict", ...condition };
   const { ok, body } = await request(target, { method, headers, body: JSON.stringify(fields) });
+  if (ok) return body;
   if (body.code === "confirmation_required") {
     const confirmed = `${target}${target.includes("?") ? "&" : "?"}confirm=true`;
     throw new ConfirmationRequired(body, () => send(method, confirmed, fields, condition));
   }
-  if (!ok) throw new Error(body.error);
-  return body;
+  if (body.code === "conflict" && OVERRIDES.has(body.field)) {
+    const warnings = [body.error.replace(/^nothing was changed: |;[^;]*$/g, "")];
+    const override = () => send(method, target, { ...fields, [body.field]: true }, condition);
+    throw new ConfirmationRequired({ ...body, warnings }, override, {
+      verb: OVERRIDES.get(body.field),
+    });
+  }
+  throw new Refusal(body);
 }
 
 /** The condition that an object is still the version that the page shows. */
@@ -92,12 +132,12 @@ export const remove = (target, current) => send("DELETE", target, undefined, ifU
 
 /** Fetches JSON, as `fetchFromNode` describes. */
 export async function request(target, options) {
-  const response = await fetchFromNode(target, options);
-  const body = await response.json();
+  const { text, error } = await fetchFromNode(target, options);
+  const body = error ?? JSON.parse(text);
   const time = body.now_ms ?? body.time * 1000;
   // Ignore the jitter of the round trip, so that relative times do not jump back and forth.
   if (Math.abs(time - now()) > TIMEOUT_MS) clockOffset = time - Date.now();
-  return { ok: response.ok, body };
+  return { ok: !error, body };
 }
 
 /** Loads the data of one refresh, and collects what is missing from it. */

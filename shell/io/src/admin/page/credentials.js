@@ -1,6 +1,6 @@
 // The credentials of one tenant.
 
-import { now, objectPath, send } from "./api.js";
+import { ConfirmationRequired, now, objectPath, send } from "./api.js";
 import {
   card,
   commaList,
@@ -76,14 +76,31 @@ export function credentialsCard(tenant, list) {
   );
 }
 
-const createCredential = (tenant) =>
+/** Returns a random key. Unlike `crypto.randomUUID`, this also works without HTTPS. */
+const idempotencyKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
+
+function createCredential(tenant) {
+  const create = (fields, key) =>
+    send("POST", objectPath("tenants", tenant, "credentials"), fields, {
+      "idempotency-key": key,
+    }).catch((error) => {
+      const id = error.body?.code === "conflict" && error.body.id;
+      if (!id) throw error;
+      const replace = async () => {
+        await send("DELETE", credentialPath({ tenant, id }));
+        return create(fields, `${key}-${id}`);
+      };
+      const question = `An earlier attempt has created the credential ${id}, but its token was lost.`;
+      throw new ConfirmationRequired({}, replace, { question, verb: "Replace it" });
+    });
+  const firstKey = idempotencyKey();
   openForm({
     title: "Create credential",
     verb: "Create",
     fields: [
       descriptionField(""),
       choiceField("Scope", "scope", {
-        connect: "Connect: register and call endpoints",
+        connect: "Connect: for agents, not for this dashboard",
         read: "Read: only see status and settings",
         manage: "Manage: connect, read and change settings",
       }),
@@ -94,24 +111,29 @@ const createCredential = (tenant) =>
       ),
       inputField("Lifetime in days", {
         name: "days",
+        "data-field": "lifetime",
         type: "number",
         min: 1,
         placeholder: "Unlimited",
       }),
     ],
     submit: ({ description, scope, endpoints, days }) =>
-      send("POST", objectPath("tenants", tenant, "credentials"), {
-        description,
-        scope,
-        endpoints: splitItems(endpoints),
-        lifetime: days ? days * 86_400 : undefined,
-      }),
+      create(
+        {
+          description,
+          scope,
+          endpoints: splitItems(endpoints),
+          lifetime: days ? days * 86_400 : undefined,
+        },
+        firstKey,
+      ),
     result: ({ token, invite }) => [
       h("p", {}, "Copy the token or the invite now. They cannot be shown again."),
       secretField("Token", "token", token),
       invite && secretField("Invite, for pico login", "invite", invite),
     ],
   });
+}
 
 function secretField(label, name, value) {
   const field = textField(label, { name, value, readonly: true, rows: 3 });
@@ -133,6 +155,7 @@ const editCredential = (one) =>
       one.expires !== null &&
         inputField("Extend to days from now", {
           name: "days",
+          "data-field": "lifetime",
           type: "number",
           min: 1,
           placeholder: "Unchanged",

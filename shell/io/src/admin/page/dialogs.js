@@ -6,7 +6,13 @@ import { h, notice } from "./dom.js";
 import { sentence } from "./format.js";
 
 export const button = (label, onclick, attributes = {}) =>
-  Object.assign(h("button", { type: "button", ...attributes }, label), { onclick });
+  Object.assign(h("button", { type: "button", ...attributes }, label), {
+    onclick(event) {
+      // Safari does not focus a clicked button, to which a dialog must return.
+      event.target.focus();
+      onclick(event);
+    },
+  });
 
 export const canChange = () => ["full", "manage"].includes(identity.scope);
 
@@ -34,6 +40,13 @@ const labeled = (label, control, hint) =>
 export const inputField = (label, attributes, hint) =>
   labeled(label, h("input", { ...VERBATIM, ...attributes }), hint);
 
+// A name of only spaces and dots would turn the object's path into another.
+const KEY_ATTRIBUTES = { required: true, pattern: ".*[^\\s.].*", "data-key": true };
+
+/** The field for the name of a new object, which must be unique. */
+export const keyField = (label, attributes, hint) =>
+  inputField(label, { ...KEY_ATTRIBUTES, ...attributes }, hint);
+
 export const textField = (label, { value = "", ...attributes }, hint) =>
   labeled(
     label,
@@ -54,22 +67,25 @@ export const choiceField = (label, name, options, current) =>
   );
 
 /**
- * Returns the items in a text, or undefined if there are none, because the API rejects an empty
- * list.
+ * Returns the trimmed items in a text, or undefined if there are none, because the API rejects an
+ * empty list.
  */
 export function splitItems(text, separator = /[\s,]+/) {
-  const items = text.split(separator).filter((item) => item.trim());
+  const items = text.split(separator).flatMap((item) => item.trim() || []);
   return items.length > 0 ? items : undefined;
 }
 
-function openDialog(title, content, buttons) {
+function createDialog(title, content, buttons) {
   const form = h("form", {}, h("h2", {}, title), content, h("div", { class: "buttons" }, buttons));
   const dialog = h("dialog", { class: "card", "aria-label": title }, form);
   // Removing the element also removes any token or password from the page.
-  dialog.addEventListener("close", () => dialog.remove());
+  dialog.addEventListener("close", () => dialog.open || dialog.remove());
+  return dialog;
+}
+
+function showDialog(dialog) {
   document.body.append(dialog);
   dialog.showModal();
-  return dialog;
 }
 
 /** Removes the dialog at once. Its `close` event comes later, when the next dialog can be open. */
@@ -78,9 +94,19 @@ function closeDialog(dialog) {
   dialog.remove();
 }
 
-const closeButton = (label) => button(label, ({ target }) => closeDialog(target.closest("dialog")));
+export function closeDialogs() {
+  for (const dialog of document.querySelectorAll("dialog")) closeDialog(dialog);
+}
 
-export const showMessage = (title, content) => openDialog(title, content, closeButton("Close"));
+/** A button that closes its dialog, and then calls `next`. */
+const closeButton = (label, next) =>
+  button(label, ({ target }) => {
+    closeDialog(target.closest("dialog"));
+    next?.();
+  });
+
+export const showMessage = (title, content) =>
+  showDialog(createDialog(title, content, closeButton("Close")));
 
 /** Lists the addresses that a request opens or closes. */
 function accessChanges({ access_changes: changes, access_changes_total: total }) {
@@ -110,63 +136,106 @@ function otherWarnings({ warnings = [], warning_codes: codes, access_changes: ch
 
 /**
  * Opens a form. `submit` sends its values and returns the response, and `result` can return content
- * to show afterward. After an error, the form stays open.
+ * to show afterward. After an error, the form stays open. `back` is the dialog that led to this one.
  */
-export function openForm({ title, fields, verb = "Save", isDangerous = false, submit, result }) {
+export function openForm({ title, fields, verb = "Save", isDangerous, submit, result, back }) {
   const problem = h("p", { class: "bad", role: "alert" });
   const buttons = [
-    closeButton("Cancel"),
+    back ? closeButton("Back", () => showDialog(back)) : closeButton("Cancel"),
     h("button", { class: isDangerous ? "primary danger" : "primary" }, verb),
   ];
-  const dialog = openDialog(title, [fields, problem], buttons);
+  const dialog = createDialog(title, [fields, problem], buttons);
+  const opener = document.activeElement;
+  showDialog(dialog);
   dialog.addEventListener("submit", async (event) => {
     event.preventDefault();
+    const focused = document.activeElement;
+    const values = Object.fromEntries(new FormData(event.target));
+    problem.replaceChildren();
+    for (const control of event.target.elements) control.removeAttribute("aria-invalid");
     for (const one of buttons) one.disabled = true;
     try {
-      const response = await submit(Object.fromEntries(new FormData(event.target)));
+      const response = await submit(values);
       closeDialog(dialog);
       const content = result?.(response);
       if (content || response.warnings?.length > 0)
         showMessage(`${title}: done`, [content, accessChanges(response), otherWarnings(response)]);
     } catch (error) {
+      for (const one of buttons) one.disabled = false;
       if (error instanceof ConfirmationRequired) {
         closeDialog(dialog);
-        const widens = Boolean(error.body.access_changes);
-        const why = widens
-          ? "This change widens access as a side effect."
-          : "This change may be a mistake.";
-        const fields = [
-          h("p", {}, `${why} Nothing has changed yet.`),
-          accessChanges(error.body),
-          otherWarnings(error.body),
-        ];
-        openForm({
-          title,
-          fields,
-          verb: widens ? "Widen access" : "Continue",
-          isDangerous: true,
-          submit: error.confirm,
-          result,
-        });
-        return;
+        openForm({ title, result, back: dialog, ...confirmationForm(error) });
+      } else if (!(error instanceof Unauthorized)) {
+        // The user can close the dialog during the request.
+        if (!dialog.open) showDialog(dialog);
+        focused.focus();
+        problem.append(h("span", {}, explainFailure(error, event.target, opener)));
+        problem.scrollIntoView({ block: "nearest" });
       }
-      if (!(error instanceof Unauthorized))
-        problem.replaceChildren(h("span", {}, sentence(error.message)));
-      for (const one of buttons) one.disabled = false;
-      problem.scrollIntoView({ block: "nearest" });
-      // The Escape key can close the dialog during the request.
-      if (!dialog.open) showMessage(`${title}: failed`, problem);
     }
     dispatchEvent(new Event("refresh"));
   });
 }
 
+function confirmationForm({ body, confirm, question, verb = "Continue" }) {
+  const widens = Boolean(body.access_changes);
+  const why = widens
+    ? "This change widens access as a side effect."
+    : "This change may be a mistake.";
+  return {
+    fields: [
+      h("p", {}, question ?? `${why} Nothing has changed yet.`),
+      accessChanges(body),
+      otherWarnings(body),
+    ],
+    verb: widens ? "Widen access" : verb,
+    isDangerous: true,
+    submit: confirm,
+  };
+}
+
+/** Describes an error in the words of `form`, and marks the field that it concerns. */
+function explainFailure({ message, body }, form, opener) {
+  if (!body) return `${sentence(message)} The change may have been made, and is safe to repeat.`;
+  if (body.code === "precondition_failed") {
+    if (form.querySelector("[data-key]")) return "This name already exists. Edit it in the list.";
+    return [
+      "This has changed since you opened it, so nothing was saved. ",
+      closeButton("Reload", () => reopen(opener)),
+    ];
+  }
+  const isNamed = ({ name, dataset }) => (dataset.field ?? name) === body.field;
+  const control = [...form.elements].find(isNamed);
+  if (!control) return sentence(message);
+  control.setAttribute("aria-invalid", "true");
+  control.focus();
+  // The bounds in the node's message can be in another unit than such a field.
+  if (control.dataset.field) return `${labelOf(control)}: the number is out of range.`;
+  const why = message
+    .replace(`${body.field}: `, "")
+    .replace(/^(is|has|cannot) /, "this field $&")
+    .replace(/\b([a-z]+) is ([a-z]+)/g, (phrase, name, value) => {
+      const option = form.querySelector(`[name=${name}] [value=${value}]`);
+      return option ? `${labelOf(option.parentNode)} is "${option.text}"` : phrase;
+    });
+  return sentence(`${labelOf(control)}: ${why}`);
+}
+
+const labelOf = (control) => control.labels[0].firstChild.textContent;
+
+/** Presses the button that opened a dialog again, once the view has the object's current version. */
+function reopen(opener) {
+  addEventListener("refreshed", () => opener.isConnected && opener.click(), { once: true });
+  dispatchEvent(new Event("refresh"));
+}
+
 /** Asks before an action that removes access or a restriction. */
-export const confirmAction = (verb, what, consequence, submit) =>
+export const confirmAction = (verb, what, consequence, submit, result) =>
   openForm({
     title: `${verb} ${what}`,
     fields: h("p", {}, consequence),
     verb,
     isDangerous: true,
     submit,
+    result,
   });

@@ -48,15 +48,26 @@ export const byId = (id) => document.getElementById(id);
  * refresh keeps the focus, the selection and the scroll position.
  */
 export function patch(target, source) {
-  const wanted = [...source.childNodes];
-  wanted.forEach((node, at) => {
-    const old = target.childNodes[at];
-    if (!old) target.append(node);
-    else if (old.nodeName !== node.nodeName) old.replaceWith(node);
-    else if (node instanceof Element) patchElement(old, node);
-    else if (old.data !== node.data) old.data = node.data;
+  const focused = document.activeElement;
+  const unused = Map.groupBy(target.childNodes, nodeKey);
+  const wanted = [...source.childNodes].map((node) => [node, unused.get(nodeKey(node))?.shift()]);
+  for (const old of [...unused.values()].flat()) old.remove();
+  wanted.forEach(([node, old], at) => {
+    const occupant = target.childNodes[at] ?? null;
+    if (old !== occupant) target.insertBefore(old ?? node, occupant);
+    if (old instanceof Element) patchElement(old, node);
+    else if (old && old.data !== node.data) old.data = node.data;
   });
-  while (target.childNodes.length > wanted.length) target.lastChild.remove();
+  // Moving an element takes the focus from it.
+  if (focused !== document.activeElement) focused?.focus({ preventScroll: true });
+}
+
+/** Identifies a node among its siblings, so that no link or button is reused for another object. */
+function nodeKey(node) {
+  if (node.nodeName === "A" && node.matches(".name")) return node.href;
+  if (!node.matches?.("tbody > tr, li")) return node.nodeName;
+  const [link, button] = [node.querySelector("a"), node.querySelector("button")];
+  return `${node.nodeName} ${link?.href} ${button?.ariaLabel}`;
 }
 
 function patchElement(old, element) {

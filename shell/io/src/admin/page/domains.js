@@ -2,14 +2,21 @@
 
 import { identity, objectPath, remove, save } from "./api.js";
 import { badge, card, cursorPager, endpointLink, table } from "./components.js";
-import { confirmAction, createButton, inputField, openForm, withActions } from "./dialogs.js";
+import {
+  confirmAction,
+  createButton,
+  inputField,
+  keyField,
+  openForm,
+  withActions,
+} from "./dialogs.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
 import { endpointFilter, manageHeading, objectFilters, objectParameters } from "./manage.js";
 import { queryString } from "./router.js";
 
 const domainDetails = (domain) => [
-  h("p", {}, domain.message.startsWith(domain.name) ? domain.message : sentence(domain.message)),
+  h("p", {}, sentence(domain.message)),
   domain.missing_records.map(({ name, type, value }, at) => [
     at > 0 && h("p", {}, domain.name.startsWith("*") ? "and" : "or"),
     h("pre", { class: "record" }, `${name} ${type} ${value}`),
@@ -31,7 +38,7 @@ export async function domainsView(loader, { query }) {
     ...objectParameters(query),
     endpoint: query.endpoint,
   });
-  const columns = withActions(DOMAIN_COLUMNS, (domain) => domain.name, {
+  const columns = withActions(DOMAIN_COLUMNS, ({ name, endpoint }) => `${name} of ${endpoint}`, {
     Edit: editDomain,
     Remove: removeDomain,
   });
@@ -41,7 +48,7 @@ export async function domainsView(loader, { query }) {
       "Custom domains",
       objectFilters(
         ["active", "pending", "failed"],
-        [endpointFilter(query), createButton("Add domain", () => editDomain(null))],
+        [endpointFilter(query), createButton("Add domain", () => editDomain(null, query.endpoint))],
       ),
       table(columns, list?.domains, "No domains."),
       cursorPager(list),
@@ -49,15 +56,14 @@ export async function domainsView(loader, { query }) {
   ];
 }
 
-const editDomain = (domain) =>
+const editDomain = (domain, suggestedEndpoint) =>
   openForm({
     title: domain ? `Edit domain ${domain.name}` : "Add domain",
     fields: [
-      !domain &&
-        inputField("Domain", { name: "name", required: true, placeholder: "api.example.org" }),
+      !domain && keyField("Domain", { name: "name", placeholder: "api.example.org" }),
       inputField(
         "Endpoint",
-        { name: "endpoint", required: true, value: domain?.endpoint },
+        { name: "endpoint", required: true, value: domain?.endpoint ?? suggestedEndpoint },
         identity.tenant
           ? "Saving checks the DNS records immediately."
           : "Saving assigns the domain without proof of ownership.",

@@ -1,5 +1,4 @@
-// The page of one endpoint: its state, traffic, availability, agents, clients, failures and
-// history.
+// The page of one endpoint: its state, traffic, agents, rules, clients, failures and history.
 
 import { AGENT_COLUMNS, ENTRY_COLUMNS } from "./agents.js";
 import { SLOW } from "./api.js";
@@ -7,6 +6,7 @@ import { timeline, trafficCharts } from "./charts.js";
 import {
   badge,
   card,
+  commaList,
   cursorPager,
   filters,
   heading,
@@ -16,9 +16,10 @@ import {
   tone,
 } from "./components.js";
 import { empty, h, soft } from "./dom.js";
-import { finding, offlineCause, publicLink } from "./endpoints.js";
+import { finding, offlineCause, publicLink, replicaRoles } from "./endpoints.js";
 import { bytes, count, NONE, percent, plural, words } from "./format.js";
-import { diagnosis, FAILURE_COLUMNS } from "./requests.js";
+import { diagnosis, FAILURE_COLUMNS, failuresTable } from "./requests.js";
+import { rulesCard } from "./rules.js";
 
 const PERIODS = [
   ["", "Last 24 hours"],
@@ -27,6 +28,7 @@ const PERIODS = [
 ];
 
 const CLIENT_ROWS = 25;
+const FAILURE_ROWS = 10;
 
 const CLIENT_COLUMNS = [
   {
@@ -54,13 +56,13 @@ const without = (columns, label) => columns.filter((column) => column.label !== 
 
 export async function endpointView(loader, { name, query: { protocol, since = 86_400, after } }) {
   const id = encodeURIComponent(name);
-  const [row, routes, history, agents, clients, failures] = await Promise.all([
+  const [row, rules, history, agents, clients, failures] = await Promise.all([
     loader.get(`traffic/endpoints/${id}`, { protocol }, { expected: "not_found" }),
-    loader.get(`endpoints/${id}`, {}, { expected: "not_found" }),
+    loader.get("/rules", { endpoint: name }),
     loader.get(`history/${id}`, { since, after, limit: 25 }),
     loader.get("agents", { endpoint: name, limit: 100 }, SLOW),
     loader.get("clients", { endpoint: name, limit: CLIENT_ROWS }),
-    loader.get("failures", { endpoint: name, limit: 10 }),
+    loader.get("failures", { endpoint: name, limit: FAILURE_ROWS + 1 }),
   ]);
   const state = row?.state ?? history?.state ?? "unknown";
   const offline =
@@ -74,6 +76,7 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
         { class: "card" },
         empty("This endpoint has no agent, no recent traffic and no history."),
       ),
+      rules?.rules.length > 0 && rulesCard(name, rules),
     ];
   }
   const isStopped = outage
@@ -86,7 +89,7 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
       name,
       badge(shownState),
       row && row.protocol !== "http" && badge(row.protocol),
-      outage ? soft("Went offline ", relativeTime(outage.since_ms)) : summary(row, routes),
+      outage ? soft("Went offline ", relativeTime(outage.since_ms)) : summary(row),
     ),
     h(
       "div",
@@ -102,8 +105,8 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
     ),
     card(
       typeof history?.availability === "number"
-        ? `Availability ${percent(history.availability)}`
-        : "Availability",
+        ? `Agent connected ${percent(history.availability)} of the time`
+        : "Agent connected",
       filters(selectField("since", "Period", PERIODS)),
       history?.timeline.length > 0
         ? timeline(history.timeline)
@@ -114,15 +117,12 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
       agents?.next && soft(`The first 100 of ${count(agents.total)}`),
       table(without(AGENT_COLUMNS, "Endpoints"), agents?.items, "No agent is connected."),
     ),
+    rules && rulesCard(name, rules),
     clients && clientsCard(clients),
     card(
       "Recent failures",
       row && causes(row.traffic.causes),
-      table(
-        without(FAILURE_COLUMNS, "Endpoint"),
-        failures?.requests,
-        "No request has failed recently.",
-      ),
+      failuresTable(without(FAILURE_COLUMNS, "Endpoint"), failures, FAILURE_ROWS),
     ),
     card(
       "History",
@@ -156,24 +156,16 @@ function clientsCard({ enabled, truncated, clients }) {
   );
 }
 
-/** Describes the roles that an endpoint's agents have asked for. */
-function replicaRoles(routes) {
-  const roles = [];
-  const standby = routes?.places.reduce((sum, place) => sum + (place.standby ?? 0), 0);
-  if (standby > 0) roles.push(`${count(standby)} standby`);
-  if (routes?.sticky) roles.push("sticky");
-  return roles;
-}
-
-const summary = (row, routes) =>
+const summary = (row) =>
   row &&
   soft(
+    plural(row.upstreams, "tunnel"),
+    row.nodes.length > 0 && [" on ", commaList(row.nodes, row.nodes_total)],
     [
-      plural(row.upstreams, "tunnel") + (row.nodes.length > 0 ? ` on ${row.nodes.join(", ")}` : ""),
-      ...replicaRoles(routes),
+      ...replicaRoles(row),
       `${count(row.traffic.open)} in progress`,
       `${bytes(row.traffic.bytes_in)} in and ${bytes(row.traffic.bytes_out)} out in 5 min`,
-    ].join(" · "),
+    ].map((text) => ` · ${text}`),
   );
 
 function causes(counts) {

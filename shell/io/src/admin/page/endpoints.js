@@ -1,6 +1,7 @@
 // The lists of online and offline endpoints. The node searches, sorts and pages them.
 
 import { SLOW } from "./api.js";
+import { problemList } from "./attention.js";
 import {
   badge,
   card,
@@ -74,16 +75,21 @@ const copyUrlButton = (url, endpoint) =>
 /** Offers to copy an endpoint's URL, and leads to the objects that concern the endpoint. */
 const endpointActions = ({ endpoint, protocol, urls }) => [
   copyUrlButton(urls?.[0], endpoint),
-  h("a", { href: href("rules", "", { prefix: endpoint }) }, "Rule"),
+  h("a", { href: href("rules", "", { endpoint }) }, "Rules"),
   protocol === "http"
     ? h("a", { href: href("domains", "", { endpoint }) }, "Domains")
     : h("a", { href: href("ports", "", { endpoint }) }, "Ports"),
 ];
 
+/** Describes the roles that an endpoint's agents have asked for. */
+export const replicaRoles = ({ standby, sticky }) =>
+  [standby > 0 && `${count(standby)} standby`, sticky && "sticky"].filter(Boolean);
+
 const tunnelsCell = (row) => [
   count(row.upstreams),
   row.nodes.length > 0 && soft(" on ", commaList(row.nodes.slice(0, 3), row.nodes_total)),
   detail(row.unavailable > 0 && `${row.unavailable} unavailable`),
+  replicaRoles(row).map(detail),
 ];
 
 // These columns must fit a window of 1,024 px, also in a wide font such as DejaVu Sans.
@@ -164,12 +170,17 @@ export async function endpointsView(loader, { query }) {
   const search = query.search?.trim();
   const order = query.order ?? (sort === "name" ? "asc" : "desc");
   const offset = Number(query.offset) || 0;
-  const [list, offline] = await Promise.all([
+  const [list, offline, found] = await Promise.all([
     loader.get("traffic/endpoints", { search, state, sort, order, offset, limit: PAGE_ROWS }),
     // A search must also find the customer whose agent is gone.
     search && loader.get("offline", { search, limit: 10 }, SLOW),
+    // The overview's list also has endpoints that are gone, or whose traffic is fine.
+    state === "attention" && !search && loader.get("problems", {}, SLOW),
   ]);
-  const states = ["failing", "unhealthy", "slow", "ok", "idle"].map((name) => [
+  const problems = found?.problems?.filter(({ affected }) =>
+    affected.some(({ type }) => type === "endpoint"),
+  );
+  const states = ["offline", "failing", "unhealthy", "slow", "ok", "idle"].map((name) => [
     name,
     name === "ok" ? "OK" : capitalized(name),
   ]);
@@ -187,7 +198,7 @@ export async function endpointsView(loader, { query }) {
     card(
       list ? plural(list.total, "endpoint") : "Endpoints",
       filters(
-        searchField("search", "Search endpoints"),
+        searchField("search", "Search by name or host"),
         selectField("state", "State", [
           ["", "All states"],
           ["attention", "Needs attention"],
@@ -206,6 +217,7 @@ export async function endpointsView(loader, { query }) {
           },
         ),
     ),
+    problems?.length > 0 && card("Problems of endpoints", null, problemList(problems)),
     offline?.total > 0 &&
       card(
         plural(offline.total, "offline endpoint"),
@@ -245,7 +257,7 @@ export async function offlineView(loader, { query: { search, reason, after } }) 
     endpointTabs("offline", search),
     card(
       list ? plural(list.total, "offline endpoint") : "Offline endpoints",
-      filters(searchField("search", "Search endpoints"), only),
+      filters(searchField("search", "Search by name or host"), only),
       table(
         OFFLINE_COLUMNS,
         list?.items,

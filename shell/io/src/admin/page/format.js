@@ -64,8 +64,21 @@ export const dateAndTime = orNone(
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-/** Turns a message or hint from the API into a sentence. */
-export const sentence = (text) => text && capitalized(text).replace(/[^.?]$/, "$&.");
+// A message can also start with a name, a key or a command, which must keep its spelling.
+const OPENING_WORDS = new Set(
+  `a access add after agents all an ask assign cannot check choose clients connections correct
+  datagrams delete each endpoint every expected find for give if invalid it its list look new no
+  nobody node nothing numbers one only open ordering other port raise remove repeat request requests
+  restart review rule rules run see send set several some start stop the there these this timed to
+  tokens too unknown upgrade use wait write you your`.split(/\s+/),
+);
+
+/** Turns a message or hint from the API into a sentence. A final command gets no period. */
+export function sentence(text) {
+  if (!text) return text;
+  const start = OPENING_WORDS.has(text.split(" ", 1)[0]) ? capitalized(text) : text;
+  return /([.?]|\bpico [^,;()]*)$/.test(text) ? start : `${start}.`;
+}
 
 /** Turns a code such as `token_expired` into words. */
 export const words = (code) => code.replaceAll("_", " ");

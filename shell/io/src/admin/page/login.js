@@ -1,7 +1,8 @@
 // The form that asks for an admin token.
 
-import { request, storedToken, storeToken, Unauthorized } from "./api.js";
-import { byId } from "./dom.js";
+import { request, storedToken, storeToken } from "./api.js";
+import { closeDialogs } from "./dialogs.js";
+import { byId, visible } from "./dom.js";
 
 const IS_TENANT_API = location.pathname.endsWith("/pico/v1/api/");
 
@@ -17,11 +18,11 @@ function toggleLogin(isShown) {
 export function showLogin(message = "") {
   storeToken(null);
   for (const id of ["view", "notices", "node"]) byId(id).replaceChildren();
-  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+  closeDialogs();
   toggleLogin(true);
   showAudience(IS_TENANT_API);
   document.title = "Sign in · Pico";
-  byId("login-error").textContent = message;
+  byId("login-error").textContent = visible(message);
   byId("token").focus();
 }
 
@@ -29,14 +30,14 @@ export function showLogin(message = "") {
 async function checkToken(token) {
   if (!/^[!-~]+$/.test(token)) return "This is not a token. Paste it without spaces or quotes.";
   try {
-    await request("/whoami", { token });
-    return null;
+    const { ok, body } = await request("/whoami", { token });
+    return ok ? null : `The node cannot check this token: ${body.error}.`;
   } catch (error) {
-    return error instanceof Unauthorized
-      ? "The node rejected this token. It may have expired, or not allow access to this page."
-      : "Cannot reach the node. Try again.";
+    return error.body ? rejection(error) : "Cannot reach the node. Try again.";
   }
 }
+
+export const rejection = (error) => `The node rejected this token: ${error.message}.`;
 
 /** Returns a pasted token, or the invite in a pasted message. The node finds the invite's end. */
 function pastedToken(text) {

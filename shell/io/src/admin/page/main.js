@@ -4,14 +4,15 @@ import { agentsView, refusalsView } from "./agents.js";
 import { identity, Loader, SLOW, storedToken, Unauthorized } from "./api.js";
 import { watchCharts } from "./charts.js";
 import { heading } from "./components.js";
+import { closeDialogs } from "./dialogs.js";
 import { byId, empty, h, notice, patch } from "./dom.js";
 import { domainsView } from "./domains.js";
 import { endpointView } from "./endpoint.js";
 import { endpointsView, offlineView } from "./endpoints.js";
 import { sentence, timeOfDay, words } from "./format.js";
-import { isSigningIn, showAudience, showLogin, watchLogin } from "./login.js";
+import { isSigningIn, rejection, showAudience, showLogin, watchLogin } from "./login.js";
 import { auditView } from "./manage.js";
-import { nodesView, nodeView } from "./nodes.js";
+import { documentView, nodesView, nodeView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { portsView } from "./ports.js";
 import { requestsView, requestView } from "./requests.js";
@@ -34,6 +35,8 @@ const SECTIONS = new Map([
   ["refusals", { list: refusalsView, tab: "agents" }],
   ["requests", { list: requestsView, item: requestView }],
   ["nodes", { list: nodesView, item: nodeView, isForOperators: true }],
+  ["metrics", { list: documentView("Metrics", "/metrics"), isForOperators: true }],
+  ["gossip", { list: documentView("Gossip", "gossip"), isForOperators: true }],
   ["tenants", { list: tenantsView, item: tenantView }],
   ["rules", { list: rulesView, tab: "tenants" }],
   ["domains", { list: domainsView, tab: "tenants" }],
@@ -59,6 +62,9 @@ const unknownView = () => [
 let shown = null;
 let refreshes = 0;
 let refreshTimer;
+let typingTimer;
+// How far the user had scrolled each URL when leaving it.
+const scrollPositions = new Map();
 
 async function refresh() {
   clearTimeout(refreshTimer);
@@ -71,24 +77,32 @@ async function refresh() {
   ];
   const section = SECTIONS.get(route.section);
   const path = href(route.section, route.name);
+  const { hash } = location;
   for (const tab of byId("navigation").children) {
     if (tab.hash === href(section?.tab ?? route.section)) tab.setAttribute("aria-current", "page");
     else tab.removeAttribute("aria-current");
   }
   if (shown?.hash !== location.hash) byId("view").setAttribute("aria-busy", "true");
   const result = await loadView(section, loader, route).catch((error) => ({ error }));
-  // A newer refresh has started, or the operator has signed out.
-  if (number !== refreshes || isSigningIn()) return;
+  // A newer refresh has started or is about to, or the operator has signed out.
+  if (number !== refreshes || hash !== location.hash || isSigningIn()) return;
   byId("view").removeAttribute("aria-busy");
   if (result.error instanceof Unauthorized) {
     shown = null;
-    return showLogin(storedToken() ? "The token has expired or was revoked. Sign in again." : "");
+    return showLogin(storedToken() ? signOutReason(result.error) : "");
   }
   if (result.error) showFailure(result.error, path);
   else showView(result.content, loader, path);
+  dispatchEvent(new Event("refreshed"));
   // Poll a busy cluster less often.
   schedule(Math.min(REFRESH_MAX_MS, Math.max(REFRESH_MS, 4 * (performance.now() - started))));
 }
+
+/** Explains why a token that has worked is rejected. The node reveals no reason for a 401. */
+const signOutReason = (error) =>
+  error.body.code === "unauthenticated"
+    ? "The token has expired or was revoked. Sign in again."
+    : rejection(error);
 
 async function loadView(section, loader, route) {
   const found = await loader.get("/whoami", {}, SLOW);
@@ -109,13 +123,22 @@ function schedule(delay) {
 
 function showView(content, loader, path) {
   const view = byId("view");
-  if (shown?.path !== path) view.replaceChildren();
+  const isNewPath = shown?.path !== path;
+  const isNewUrl = shown?.hash !== location.hash;
+  const pagedCard = document.activeElement.closest(".pager")?.closest(".card");
+  if (shown && isNewUrl) scrollPositions.set(shown.hash, scrollY);
+  if (isNewPath) view.replaceChildren();
   patch(view, h("div", {}, content));
   const title = view.querySelector("h1");
   document.title = `${title.textContent} · Pico`;
-  if (shown && shown.path !== path) {
-    scrollTo(0, 0);
-    title.focus({ preventScroll: true });
+  if (shown && isNewPath) title.focus({ preventScroll: true });
+  if (isNewUrl) {
+    for (const form of view.querySelectorAll("form")) form.reset();
+    // Only an entry that Back or Forward leads to has a state already.
+    if (history.state) scrollTo(0, scrollPositions.get(location.hash) ?? 0);
+    else if (isNewPath) scrollTo(0, 0);
+    else pagedCard?.scrollIntoView();
+    history.replaceState({ wasShown: true }, "");
   }
   shown = { path, hash: location.hash, time: Date.now() };
   byId("node").textContent = identity.tenant ?? loader.node ?? byId("node").textContent;
@@ -147,13 +170,21 @@ function showNotices(errors, warning) {
   );
 }
 
+/** Applies the fields of `form` to the current view, without a new entry in the history. */
+function applyFilters(form) {
+  // The form belongs to the previous view until the next has loaded.
+  if (!form.isConnected || shown?.hash !== location.hash) return;
+  const fields = Object.fromEntries(new FormData(form));
+  history.replaceState(history.state, "", hrefWith({ ...fields, offset: null, after: null }));
+  shown.hash = location.hash;
+  refresh();
+}
+
 function watchForms(root) {
-  let typingTimer;
   const submit = (form) => {
     clearTimeout(typingTimer);
-    const fields = Object.fromEntries(new FormData(form));
-    if (form.dataset.action === "lookup") location.assign(href("requests", fields.id.trim()));
-    else if (form.isConnected) location.replace(hrefWith({ ...fields, offset: null, after: null }));
+    if (form.dataset.action === "filter") applyFilters(form);
+    else location.assign(href("requests", new FormData(form).get("id").trim()));
   };
   root.addEventListener("submit", (event) => {
     event.preventDefault();
@@ -169,7 +200,14 @@ watchTheme();
 watchLogin(refresh);
 watchCharts(byId("view"));
 watchForms(byId("view"));
-for (const event of ["hashchange", "refresh"]) addEventListener(event, refresh);
+// The browser would restore the position before the view has loaded.
+history.scrollRestoration = "manual";
+addEventListener("hashchange", () => {
+  clearTimeout(typingTimer);
+  closeDialogs();
+  refresh();
+});
+addEventListener("refresh", refresh);
 for (const [target, event] of [
   [byId("live"), "change"],
   [document, "visibilitychange"],

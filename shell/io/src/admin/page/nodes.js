@@ -1,6 +1,6 @@
-// The cluster's nodes and certificates, and the routes and tunnels of one node.
+// The cluster's nodes and certificates, and the routes, tunnels and raw data of one node.
 
-import { SLOW } from "./api.js";
+import { fetchText, SLOW } from "./api.js";
 import {
   badge,
   card,
@@ -78,7 +78,11 @@ export async function nodesView(loader, { query: { after } }) {
   ];
   return [
     heading("Nodes", cluster?.cluster && soft(`Cluster ${cluster.cluster}`)),
-    card(cluster ? plural(cluster.total, "node") : "Nodes", null, table(columns, cluster?.nodes)),
+    card(
+      cluster ? plural(cluster.total, "node") : "Nodes",
+      cluster?.total > cluster?.nodes.length && soft(`The first ${count(cluster.nodes.length)}`),
+      table(columns, cluster?.nodes),
+    ),
     certificates?.certificates.length > 0 &&
       card(
         "Certificates",
@@ -172,3 +176,9 @@ export async function nodeView(loader, { name, query }) {
     await Promise.all(Object.entries(NODE_LISTS).map(section)),
   ];
 }
+
+/** Returns a view of one of this node's documents. A plain link could not send the token. */
+export const documentView = (title, target) => async () => [
+  heading(title),
+  h("pre", {}, new Text(await fetchText(target))),
+];

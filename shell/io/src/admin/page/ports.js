@@ -46,7 +46,7 @@ export async function portsView(loader, { query }) {
       tenantFilters(
         stateFilter("active", "failed"),
         endpointFilter(query),
-        createButton("Add port", addPort),
+        createButton("Add port", () => addPort(query.endpoint)),
       ),
       table(columns, list?.ports, "No ports."),
       cursorPager(list),
@@ -54,13 +54,13 @@ export async function portsView(loader, { query }) {
   ];
 }
 
-const addPort = () =>
+const addPort = (suggestedEndpoint) =>
   openForm({
     title: "Add port",
     fields: [
       inputField(
         "Endpoint",
-        { name: "endpoint", required: true },
+        { name: "endpoint", required: true, value: suggestedEndpoint },
         "Anybody can connect, unless a rule restricts the endpoint's networks.",
       ),
       choiceField(

@@ -44,6 +44,15 @@ export const FAILURE_COLUMNS = [
   { label: "When", kind: "number", cell: (one) => relativeTime(one.at * 1000) },
 ];
 
+const REQUEST_ROWS = 50;
+
+/** Shows the newest failures of a list that was loaded with a limit above `rows`. */
+export const failuresTable = (columns, list, rows) => [
+  table(columns, list?.requests.slice(0, rows), "No request has failed recently."),
+  list?.requests.length > rows &&
+    h("p", { class: "pager soft" }, `Only the newest ${rows} are listed.`),
+];
+
 const ATTEMPT_COLUMNS = [
   { label: "Attempt", cell: (attempt) => [`Via ${attempt.via}`, detail(attempt.tunnel)] },
   { label: "Node", cell: (attempt) => attempt.node },
@@ -81,18 +90,18 @@ const lookupForm = (id) =>
       spellcheck: "false",
     }),
     h("button", { class: "primary" }, "Explain"),
-    soft("The ID is in the x-request-id header, on error pages and in the access log."),
+    soft("The ID is on Pico's error pages, in its JSON errors and in the access log."),
   );
 
 export async function requestsView(loader) {
-  const list = await loader.get("failures", { limit: 50 });
+  const list = await loader.get("failures", { limit: REQUEST_ROWS + 1 });
   return [
     heading("Requests"),
     lookupForm(""),
     card(
       "Recent failed and slow requests",
       null,
-      table(FAILURE_COLUMNS, list?.requests, "No request has failed recently."),
+      failuresTable(FAILURE_COLUMNS, list, REQUEST_ROWS),
     ),
   ];
 }

@@ -31,3 +31,8 @@ export function hrefWith(changes) {
   const { section, name, query } = currentRoute();
   return href(section, name, { ...query, ...changes });
 }
+
+/** Goes to a view from the next refresh on. Unlike a link, this leaves a dialog open. */
+export function navigate(link) {
+  if (link !== location.hash) history.pushState(null, "", link);
+}

@@ -1,15 +1,15 @@
 // The access rules that are managed at run time.
 //
 // page.rs defines RULE_KEYS from the server's table. Each key has a `name`, a `help` text and,
-// unless it is a switch, the kind of each `item` of its list.
+// `isList`, which is false for a switch.
 
-import { objectPath, remove, save } from "./api.js";
+import { ConfirmationRequired, objectPath, remove, save } from "./api.js";
 import { card, commaList, cursorPager, detail, table } from "./components.js";
 import {
   choiceField,
   confirmAction,
   createButton,
-  inputField,
+  keyField,
   openForm,
   splitItems,
   textField,
@@ -17,7 +17,8 @@ import {
 } from "./dialogs.js";
 import { h } from "./dom.js";
 import { sentence } from "./format.js";
-import { manageHeading, objectFilters, objectParameters } from "./manage.js";
+import { endpointFilter, manageHeading, objectFilters, objectParameters } from "./manage.js";
+import { href } from "./router.js";
 
 const ACCESS_MODES = {
   "": "Server default",
@@ -32,14 +33,15 @@ const KEYS_BESIDE_DENYLIST = [
   ...RULE_KEYS.map(({ name }) => name).filter((name) => name !== "deny-networks"),
 ];
 
-/** Paths can contain commas, accounts can also contain spaces, and networks can have comments. */
-const ITEM_SEPARATORS = { PATH: /,?\s+/, ACCOUNT: /\r?\n/, NETWORK: /#.*|[\s,]+/ };
-
 /**
- * Splits a list. A text with only comments is sent for the server to reject, because omitting the
- * list would admit everybody.
+ * Returns the lines of a list, which the node splits further as it does the value of a flag. A text
+ * with only comments is sent for the node to reject, because omitting the list would admit everybody.
  */
-const listItems = (text, item) => splitItems(text, ITEM_SEPARATORS[item]) ?? splitItems(text);
+function listLines(text) {
+  const lines = splitItems(text, "\n");
+  const values = lines?.filter((line) => !line.startsWith("#"));
+  return values?.length > 0 ? values : lines;
+}
 
 /** A rule with only a denylist inherits without the key. */
 const inherits = (rule) =>
@@ -89,8 +91,10 @@ const RULE_COLUMNS = [
   { label: "Paths", cell: (rule) => allowlist(rule, "paths") },
 ];
 
+const NO_RULES = "No rules. Rules in the server's endpoints file are not listed here.";
+
 export async function rulesView(loader, { query }) {
-  const list = await loader.get("/rules", objectParameters(query));
+  const list = await loader.get("/rules", { ...objectParameters(query), endpoint: query.endpoint });
   const columns = withActions(RULE_COLUMNS, (rule) => rule.endpoint, {
     Edit: editRule,
     Delete: deleteRule,
@@ -101,19 +105,23 @@ export async function rulesView(loader, { query }) {
       "Endpoint rules",
       objectFilters(
         ["active", "overridden", "conflict"],
-        createButton("Create rule", () => editRule(null)),
+        [endpointFilter(query), createButton("Create rule", () => editRule(null, query.endpoint))],
       ),
-      table(
-        columns,
-        list?.rules,
-        "No rules. Rules in the server's endpoints file are not listed here.",
-      ),
+      table(columns, list?.rules, NO_RULES),
       cursorPager(list),
     ),
   ];
 }
 
-function editRule(rule) {
+/** Shows the rules that apply to one endpoint. */
+export const rulesCard = (endpoint, list) =>
+  card(
+    "Rules",
+    h("a", { href: href("rules", "", { endpoint }) }, "Manage rules"),
+    table(RULE_COLUMNS, list?.rules, NO_RULES),
+  );
+
+function editRule(rule, suggestedEndpoint) {
   const listField = (label, name, hint, placeholder = "All") =>
     textField(label, { name, value: rule?.[name]?.join("\n"), placeholder }, hint);
   const switchField = (label, name, off = "Off", on = "On") =>
@@ -121,7 +129,8 @@ function editRule(rule) {
   const fields = h(
     "div",
     {},
-    !rule && inputField("Endpoint", { name: "endpoint", required: true }, "An endpoint or NAME-*"),
+    !rule &&
+      keyField("Endpoint", { name: "endpoint", value: suggestedEndpoint }, "An endpoint or NAME-*"),
     choiceField(
       "Wider rules",
       "inherit",
@@ -182,25 +191,31 @@ function editRule(rule) {
     ),
   );
   // Saving replaces the whole rule, so every key needs a field.
-  for (const { name, help, item } of RULE_KEYS) {
+  for (const { name, help, isList } of RULE_KEYS) {
     if (!fields.querySelector(`[name="${name}"]`))
-      fields.append(item ? listField(name, name, help, "") : switchField(help, name));
+      fields.append(isList ? listField(name, name, help, "") : switchField(help, name));
   }
   openForm({
     title: rule ? `Edit rule for ${rule.endpoint}` : "Create rule",
     fields: [...fields.children],
-    submit: (values) =>
-      save(objectPath("rules", rule?.endpoint ?? values.endpoint.trim()), rule, {
-        access: values.access || undefined,
-        users: splitItems(values.users, /\r?\n/),
-        ...Object.fromEntries(
-          RULE_KEYS.map(({ name, item }) => [
-            name,
-            item ? listItems(values[name], item) : values[name] === "on",
-          ]),
-        ),
-      }),
+    submit: (values) => saveRule(rule, values),
   });
+}
+
+function saveRule(rule, values) {
+  const keyValue = ({ name, isList }) => (isList ? listLines(values[name]) : values[name] === "on");
+  const keys = Object.fromEntries(RULE_KEYS.map((key) => [key.name, keyValue(key)]));
+  // As in a users file, the spaces around a password are not part of it.
+  const users = listLines(values.users)?.map((line) => line.replace(/:\s*/, ":"));
+  const access = values.access || (keys.allow && "login");
+  const path = objectPath("rules", rule?.endpoint ?? values.endpoint.trim());
+  const submit = () => save(path, rule, { ...keys, access, users });
+  const warnings = (users ?? [])
+    .filter((line) => /^[^:]*:.*[,;\s].*:/.test(line))
+    .map((line) => line.split(":", 1)[0])
+    .map((name) => `the whole line is the password of ${name}; write each user on a separate line`);
+  if (warnings.length > 0) throw new ConfirmationRequired({ warnings }, submit);
+  return submit();
 }
 
 const deleteRule = (rule) =>

@@ -1,21 +1,21 @@
 // The list of tenants, and the page of one tenant.
 
-import { identity, ifUnchanged, objectPath, remove, save, send } from "./api.js";
+import { identity, ifUnchanged, objectPath, Refusal, remove, save, send } from "./api.js";
 import { badge, card, cursorPager, facts, relativeTime, table } from "./components.js";
 import { credentialsCard } from "./credentials.js";
 import {
   button,
-  choiceField,
   confirmAction,
   createButton,
   inputField,
+  keyField,
   openForm,
   textField,
 } from "./dialogs.js";
 import { empty, h } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { manageHeading, objectFilters, objectParameters, tenantLink } from "./manage.js";
-import { href } from "./router.js";
+import { href, navigate } from "./router.js";
 
 const MIB = 1024 * 1024;
 
@@ -115,6 +115,7 @@ function editTenant(tenant) {
   const limitField = ({ name, label, unit }) =>
     inputField(unit ? `${label} in MiB/s` : label, {
       name,
+      "data-field": `limits.${name}`,
       type: "number",
       min: unit ? 0 : 1,
       step: unit && "any",
@@ -125,16 +126,11 @@ function editTenant(tenant) {
     title: tenant ? `Edit tenant ${tenant.name}` : "Create tenant",
     fields: [
       !tenant &&
-        inputField(
+        keyField(
           "Name",
-          { name: "name", required: true },
+          { name: "name" },
           "Lowercase letters and digits. The tenant owns the endpoints NAME and NAME-*.",
         ),
-      !tenant &&
-        choiceField("If these names are in use", "adopt", {
-          "": "Do not create the tenant",
-          yes: "Give them to the tenant, with their rules and domains",
-        }),
       h("div", { class: "pairs" }, TENANT_LIMITS.map(limitField)),
       inputField(
         "Public ports",
@@ -159,17 +155,18 @@ function editTenant(tenant) {
       // JavaScript rounds large numbers, so unchanged metadata is not sent back.
       if (tenant && values.metadata === metadataText(tenant, 2))
         return send("PATCH", path, { limits, ports }, ifUnchanged(tenant));
-      const adopt = values.adopt ? true : undefined;
-      const saved = await save(path, tenant, {
-        limits,
-        ports,
-        adopt,
-        metadata: JSON.parse(values.metadata.trim() || "{}"),
-      });
-      location.assign(href("tenants", saved.name));
-      return saved;
+      return save(path, tenant, { limits, ports, metadata: parseMetadata(values.metadata) });
     },
+    result: (saved) => navigate(href("tenants", saved.name)),
   });
+}
+
+function parseMetadata(text) {
+  try {
+    return JSON.parse(text.trim() || "{}");
+  } catch {
+    throw new Refusal({ field: "metadata", error: 'expected JSON, such as {"plan": "gold"}' });
+  }
 }
 
 const toggleSuspension = ({ name, suspended, etag }) =>
@@ -189,9 +186,6 @@ const deleteTenant = ({ name, etag }) =>
     `tenant ${name}`,
     "This closes its tunnels, revokes its tokens, and deletes its rules, domains, ports, history and usage. " +
       "To undo the deletion, you need a backup.",
-    async () => {
-      const response = await remove(objectPath("tenants", name), { etag });
-      location.assign(href("tenants"));
-      return response;
-    },
+    () => remove(objectPath("tenants", name), { etag }),
+    () => navigate(href("tenants")),
   );

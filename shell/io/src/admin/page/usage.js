@@ -1,6 +1,6 @@
 // The usage of each tenant per day or month.
 
-import { fetchFromNode } from "./api.js";
+import { fetchText } from "./api.js";
 import { card, cursorPager, selectField, table } from "./components.js";
 import { button, showMessage } from "./dialogs.js";
 import { h, notice, soft } from "./dom.js";
@@ -50,11 +50,10 @@ export async function usageView(loader, { query }) {
 /** Saves the rows of all pages. A plain link could not send the token. */
 async function downloadUsage(parameters) {
   try {
-    const response = await fetchFromNode(
+    const text = await fetchText(
       `/usage${queryString({ ...parameters, after: null, limit: null, format: "csv" })}`,
     );
-    if (!response.ok) throw new Error((await response.json()).error);
-    const url = URL.createObjectURL(await response.blob());
+    const url = URL.createObjectURL(new Blob([text], { type: "text/csv" }));
     h("a", { href: url, download: "usage.csv" }).click();
     setTimeout(() => URL.revokeObjectURL(url), 60_000);
   } catch (error) {

@@ -1,5 +1,7 @@
 //! The dashboard in Chromium, against a cluster of three nodes.
 
+mod forms;
+
 use crate::tokens::{Folder, KEY, now, sign};
 use pico_support::e2e::{Agent, Browser, Client, Runtime, Server, Service, dead_address, until};
 use serde_json::{Value, json};
@@ -54,6 +56,12 @@ fn hostile_agent(server: &Server, endpoint: &str) -> Client {
     client
 }
 
+/// Types `text` into a field, and submits the field's form.
+pub(crate) fn submit(browser: &mut Browser, field: &str, text: &str) {
+    browser.fill(field, text);
+    browser.press("Enter");
+}
+
 /// Follows a link, and waits until the view has this title.
 fn visit(browser: &mut Browser, link: &str, title: &str) {
     browser.click(&format!("a[href^='{link}']"));
@@ -67,6 +75,15 @@ fn check_view(browser: &mut Browser) {
     browser.resize(360, 740);
     let overflow = "document.documentElement.scrollWidth - document.documentElement.clientWidth";
     assert_eq!(browser.eval(overflow), 0, "{}", browser.text("h1"));
+    let hides_its_label = "(field) => {
+        const probe = Object.assign(field.cloneNode(), { value: field.placeholder });
+        field.replaceWith(probe);
+        const isCut = probe.scrollWidth > probe.clientWidth;
+        probe.replaceWith(field);
+        return isCut;
+    }";
+    let fields = "[...document.querySelectorAll('.filters [placeholder]')]";
+    assert_eq!(browser.eval(&format!("{fields}.some({hides_its_label})")), false);
     browser.resize(1280, 800);
     assert_eq!(browser.problems(), [""; 0]);
 }
@@ -119,6 +136,7 @@ fn an_operator_signs_in_and_finds_each_fault(on: &Runtime) {
     diagnose_from_the_overview(&mut browser);
     search_and_sort(&mut browser);
     explain_a_request(&mut browser);
+    read_the_raw_documents(&mut browser);
     show_hostile_text(&mut browser);
 
     third.process.kill();
@@ -180,6 +198,10 @@ fn diagnose_from_the_overview(browser: &mut Browser) {
     assert!(browser.text("[aria-label=History]").contains("disconnected"));
     browser.wait_until("document.querySelector('.timeline rect.bad')");
     check_view(browser);
+    browser.eval("location.hash = '#/endpoints?state=attention'");
+    browser.wait_for_text("[aria-label='Problems of endpoints']", "killed");
+    check_view(browser);
+    visit(browser, "#/", "Overview");
 }
 
 fn search_and_sort(browser: &mut Browser) {
@@ -200,6 +222,7 @@ fn search_and_sort(browser: &mut Browser) {
     "SHO".chars().for_each(|key| browser.press(&key.to_string()));
     wait_for_first(browser, "shop");
     assert_eq!(browser.eval("document.activeElement.value"), "SHO", "the field keeps the focus");
+    assert!(browser.text("tbody").contains("1 standby\nsticky"));
     browser.click("td a[href='#/domains?endpoint=shop']");
     browser.wait_for_text("#view header", "shop ×");
     check_view(browser);
@@ -224,6 +247,14 @@ fn explain_a_request(browser: &mut Browser) {
     assert!(browser.text("[aria-label='Recent failures']").contains(HOSTILE_PATH));
     assert!(browser.text("[aria-label='Recent clients']").contains("127.0.0.1"));
     check_view(browser);
+}
+
+fn read_the_raw_documents(browser: &mut Browser) {
+    visit(browser, "#/metrics", "Metrics");
+    assert!(browser.text("#view pre").contains("# TYPE pico_"));
+    check_view(browser);
+    visit(browser, "#/gossip", "Gossip");
+    assert!(browser.text("#view pre").contains("\"n1\""));
 }
 
 fn show_hostile_text(browser: &mut Browser) {
@@ -294,6 +325,8 @@ fn dialog_acts_only_on_the_object_that_it_shows(on: &Runtime) {
         let etag = operate(&format!("PUT {path}?confirm=true"), changed)["etag"].clone();
         browser.click("dialog .primary");
         browser.wait_for_text("dialog .bad", "has changed");
+        browser.click("dialog .bad button");
+        browser.wait_for_text("dialog h2", "Delete");
         browser.click("dialog .buttons button");
         assert_eq!(admin(&server, "GET", path)["etag"], etag, "{path}");
     }
@@ -315,10 +348,6 @@ fn each_scope_manages_only_what_it_may(on: &Runtime) {
     let (browser, folder) = (&mut browser, Folder::new());
     let keys = folder.write("keys", KEY);
     let server = Server::start(on, &["--admin.auth.keys-file", &keys, "--proxy.tenant-api=true"]);
-    let submit = |browser: &mut Browser, field: &str, text: &str| {
-        browser.fill(field, text);
-        browser.press("Enter");
-    };
     admin(&server, "PUT", "/tenants/acme");
     browser.open(&format!("http://{}/#/tenants/acme", server.admin));
     submit(browser, "#token", &token("pico-admin", "operator"));
