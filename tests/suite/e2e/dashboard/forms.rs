@@ -89,6 +89,7 @@ fn find_an_endpoint_by_its_hosts(browser: &mut Browser) {
     submit(browser, "[name=endpoint]", "acme-web");
     browser.wait_for_text("td", "www.store.test");
     assert_eq!(browser.text("dialog .warn"), "");
+    assert!(browser.text("td p").starts_with("www.store.test "), "a name keeps its spelling");
     check_view(browser);
 
     for (view, title) in [("#/agents", "Agents"), ("#/endpoints", "Endpoints")] {

@@ -116,7 +116,7 @@ fn an_operator_signs_in_and_finds_each_fault(on: &Runtime) {
     until("all endpoints", || admin(&first, "GET", "/status/cluster")["endpoints"] == 6);
     admin(&first, "POST", "/revocations?subject=revoked");
     killed.process.kill();
-    for _ in 0..5 {
+    for _ in 0..11 {
         assert_eq!(first.client().call("GET", "/", "shop", "").status, 200);
         let mut client = second.client();
         client.head(
@@ -244,7 +244,8 @@ fn explain_a_request(browser: &mut Browser) {
     assert!(browser.text(".request-line").contains(HOSTILE_PATH));
     check_view(browser);
     visit(browser, "#/endpoints/dead-service", "dead-service");
-    assert!(browser.text("[aria-label='Recent failures']").contains(HOSTILE_PATH));
+    let failures = browser.text("[aria-label='Recent failures']");
+    assert!(failures.contains(HOSTILE_PATH) && failures.contains("newest 10"), "{failures}");
     assert!(browser.text("[aria-label='Recent clients']").contains("127.0.0.1"));
     check_view(browser);
 }

@@ -112,6 +112,8 @@ export async function send(method, target, fields, condition = {}) {
       verb: OVERRIDES.get(body.field),
     });
   }
+  if (body.code === "precondition_failed" && condition["if-none-match"])
+    throw new Refusal({ error: "this name already exists; to change it, edit it in the list" });
   throw new Refusal(body);
 }
 

@@ -41,9 +41,9 @@ export const inputField = (label, attributes, hint) =>
   labeled(label, h("input", { ...VERBATIM, ...attributes }), hint);
 
 // A name of only spaces and dots would turn the object's path into another.
-const KEY_ATTRIBUTES = { required: true, pattern: ".*[^\\s.].*", "data-key": true };
+const KEY_ATTRIBUTES = { required: true, pattern: ".*[^\\s.].*" };
 
-/** The field for the name of a new object, which must be unique. */
+/** The field for the name of a new object. */
 export const keyField = (label, attributes, hint) =>
   inputField(label, { ...KEY_ATTRIBUTES, ...attributes }, hint);
 
@@ -168,8 +168,14 @@ export function openForm({ title, fields, verb = "Save", isDangerous, submit, re
       } else if (!(error instanceof Unauthorized)) {
         // The user can close the dialog during the request.
         if (!dialog.open) showDialog(dialog);
-        focused.focus();
-        problem.append(h("span", {}, explainFailure(error, event.target, opener)));
+        const control = invalidControl(error, event.target);
+        const text = control ? explainField(error, control) : explainFailure(error, opener);
+        problem.append(h("span", {}, text));
+        const row = control?.closest("form > *");
+        if (row) row.after(problem);
+        else buttons[0].parentNode.before(problem);
+        control?.setAttribute("aria-invalid", "true");
+        (control ?? focused).focus();
         problem.scrollIntoView({ block: "nearest" });
       }
     }
@@ -194,28 +200,28 @@ function confirmationForm({ body, confirm, question, verb = "Continue" }) {
   };
 }
 
-/** Describes an error in the words of `form`, and marks the field that it concerns. */
-function explainFailure({ message, body }, form, opener) {
+function explainFailure({ message, body }, opener) {
   if (!body) return `${sentence(message)} The change may have been made, and is safe to repeat.`;
-  if (body.code === "precondition_failed") {
-    if (form.querySelector("[data-key]")) return "This name already exists. Edit it in the list.";
-    return [
-      "This has changed since you opened it, so nothing was saved. ",
-      closeButton("Reload", () => reopen(opener)),
-    ];
-  }
-  const isNamed = ({ name, dataset }) => (dataset.field ?? name) === body.field;
-  const control = [...form.elements].find(isNamed);
-  if (!control) return sentence(message);
-  control.setAttribute("aria-invalid", "true");
-  control.focus();
+  if (body.code !== "precondition_failed") return sentence(message);
+  return [
+    "This has changed since you opened it, so nothing was saved. ",
+    closeButton("Reload", () => reopen(opener)),
+  ];
+}
+
+/** Returns the control for the field that an error concerns. */
+const invalidControl = ({ body }, form) =>
+  [...form.elements].find(({ name, dataset }) => (dataset.field ?? name) === body?.field);
+
+/** Describes an invalid field with the labels of its form. */
+function explainField({ message, body }, control) {
   // The bounds in the node's message can be in another unit than such a field.
   if (control.dataset.field) return `${labelOf(control)}: the number is out of range.`;
   const why = message
     .replace(`${body.field}: `, "")
     .replace(/^(is|has|cannot) /, "this field $&")
     .replace(/\b([a-z]+) is ([a-z]+)/g, (phrase, name, value) => {
-      const option = form.querySelector(`[name=${name}] [value=${value}]`);
+      const option = control.form.querySelector(`[name=${name}] [value=${value}]`);
       return option ? `${labelOf(option.parentNode)} is "${option.text}"` : phrase;
     });
   return sentence(`${labelOf(control)}: ${why}`);

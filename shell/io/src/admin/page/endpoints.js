@@ -100,13 +100,13 @@ const ENDPOINT_COLUMNS = [
     kind: "fluid wide",
     cell: (row) => [endpointLink(row.endpoint, row.protocol), detail(publicLink(row.urls?.[0]))],
   },
-  { label: "Access", kind: "fluid", cell: (row) => row.audience ?? soft(NONE) },
   {
     label: "State",
     sort: "state",
     kind: "prose",
     cell: (row) => [badge(row.stopped ? "stopped" : row.state), detail(sentence(finding(row)))],
   },
+  { label: "Access", kind: "fluid", cell: (row) => row.audience ?? soft(NONE) },
   {
     label: "Requests",
     sort: "requests",

@@ -24,6 +24,7 @@ export function showLogin(message = "") {
   document.title = "Sign in · Pico";
   byId("login-error").textContent = visible(message);
   byId("token").focus();
+  byId("token").select();
 }
 
 /** Returns why `token` cannot be used, or null if the node accepts it. */

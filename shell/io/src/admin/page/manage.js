@@ -80,10 +80,14 @@ export const tenantLink = (name) => h("a", { class: "name", href: href("tenants"
 const AUDIT_COLUMNS = [
   { label: "Time", cell: (change) => h("time", {}, dateAndTime(change.time * 1000)) },
   { label: "Action", cell: (change) => change.action },
-  { label: "Object", cell: (change) => [change.object, detail(change.fields.join(", "))] },
+  {
+    label: "Object",
+    kind: "wide",
+    cell: (change) => [change.object, detail(change.fields.join(", "))],
+  },
   {
     label: "By",
-    kind: "prose",
+    kind: "wide",
     cell: (change) => [`${change.role} ${change.actor}`, detail(change.token_id)],
   },
   { label: "Node", cell: (change) => change.node },

@@ -64,7 +64,7 @@ export async function nodesView(loader, { query: { after } }) {
       cell: (node) => [nodeLink(node.id), node.id === cluster.node && soft(" (this node)")],
     },
     { label: "State", cell: state },
-    { label: "Address", cell: (node) => node.address },
+    { label: "Address", kind: "address", cell: (node) => node.address },
     { label: "Version", cell: (node) => node.version },
     { label: "Started", cell: (node) => relativeTime(node.health?.started * 1000) },
     { label: "Endpoints", kind: "number", cell: (node) => count(node.endpoints) },
@@ -100,7 +100,7 @@ const NODE_LISTS = {
     [
       { label: "Node", cell: (node) => [nodeLink(node.id), node.this && soft(" (this node)")] },
       { label: "State", cell: (node) => badge(node.state) },
-      { label: "Address", cell: (node) => node.address },
+      { label: "Address", kind: "address", cell: (node) => node.address },
       { label: "Version", cell: (node) => node.version },
       {
         label: "Links",
@@ -134,7 +134,7 @@ const NODE_LISTS = {
         cell: (one) => [one.id, detail(one.shortcut && `${one.shortcut} shortcut`)],
       },
       { label: "Agent", cell: (one) => [one.agent.id, detail(one.agent.software)] },
-      { label: "Address", cell: (one) => one.peer },
+      { label: "Address", kind: "address", cell: (one) => one.peer },
       { label: "Calls", kind: "number", cell: (one) => count(one.calls) },
       { label: "RTT", kind: "number", cell: (one) => millis(one.rtt_ms) },
       { label: "Age", kind: "number", cell: (one) => duration(one.age_seconds) },
