@@ -75,8 +75,11 @@ pub mod challenges {
 
 /// The calls that an agent captures for the inspector.
 pub mod capture {
-    pub use crate::agent::capture::exchange::{Body, End, Progress, Replay, ReplayIds, Start};
+    pub use crate::agent::capture::exchange::{
+        Arrival, Body, End, Progress, Replay, ReplayIds, ServiceTls, Start, StreamKind,
+    };
     pub use crate::agent::capture::{Batch, CaptureOptions, Update};
+    pub use crate::agent::header_rules::MASKED_VALUE;
 }
 
 /// The server name in a TLS handshake.

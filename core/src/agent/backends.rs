@@ -2,6 +2,7 @@
 //! listener has a default backend, and one more for each of its path routes.
 
 use super::calls::Diagnostics;
+use super::capture::exchange::ServiceTls;
 use super::dns_cache::NameId;
 use super::header_rules::HeaderRules;
 use super::in_process::InProcess;
@@ -77,6 +78,7 @@ pub(super) struct Backend {
     pub(super) service: NameId,
     /// The transport for HTTP/1 connections to the service.
     pub(super) transport: Transport,
+    pub(super) tls: Option<Arc<ServiceTls>>,
     /// The transport for all connections to the service, if it runs in this process.
     pub(super) in_process_transport: Option<Transport>,
     /// The HTTP version to use with the service.
@@ -135,6 +137,7 @@ impl Backend {
             endpoint: endpoint.clone(),
             service,
             transport,
+            tls: options.tls.clone(),
             in_process_transport: options.in_process.as_ref().map(InProcess::transport),
             protocol: options.protocol.unwrap_or(usual),
             host_override: host,

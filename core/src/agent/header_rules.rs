@@ -76,6 +76,31 @@ impl HeaderRules {
         fields: &mut Fields,
     ) {
         self.strip_conflicting_headers(fields);
+        self.append_request_headers(method, client, fields);
+    }
+
+    /// Replaces the placeholders in a replay with the rules' values. The other headers are as the
+    /// user wants them, so no rule changes them.
+    pub(super) fn apply_to_replay(
+        &self,
+        method: &Method,
+        client: Option<IpAddr>,
+        fields: &mut Fields,
+    ) {
+        let is_placeholder = |rule: &HeaderRule, name: &[u8], value: &[u8]| {
+            value == MASKED_VALUE.as_bytes() && name.eq_ignore_ascii_case(rule.name.as_bytes())
+        };
+        let mut rules = self.clone();
+        rules
+            .request
+            .retain(|rule| fields.iter().any(|(name, value)| is_placeholder(rule, name, value)));
+        fields.retain(|name, value| {
+            !rules.request.iter().any(|rule| is_placeholder(rule, name, value))
+        });
+        rules.append_request_headers(method, client, fields);
+    }
+
+    fn append_request_headers(&self, method: &Method, client: Option<IpAddr>, fields: &mut Fields) {
         // The response to TRACE repeats the request's headers (RFC 9110, section 9.3.8).
         if *method == Method::TRACE {
             return;
@@ -189,7 +214,7 @@ fn is_reserved_header(name: &str) -> bool {
 /// The placeholder for the client's IP address in a request rule.
 const CLIENT_IP: &str = "{client_ip}";
 /// What the inspector captures instead of a rule's value.
-const MASKED_VALUE: &str = "[masked-by-header-rule]";
+pub const MASKED_VALUE: &str = "[masked-by-header-rule]";
 /// The maximum length of a rule, which is the default limit of nginx and Apache for one header.
 const RULE_MAX_BYTES: usize = 8 * 1024;
 

@@ -79,6 +79,8 @@ pub(super) enum Timer {
     CaptureBatch,
     /// The timeout of a replay.
     Replay(CallId),
+    /// The end of the wait for the rest of a finished call's request body.
+    Upload(CallId),
     /// The start or the timeout of a listener's health check.
     Health(ListenerKey),
     /// The next check whether a stopping agent drains its remaining listeners.

@@ -315,8 +315,12 @@ impl AgentMachine {
         while let Some(event) = self.tunnels.uplinks.poll(&mut self.io, conn) {
             match event {
                 UplinkEvent::Rpc(rpc::Action::Opened { stream, head, end }) => {
+                    let may_delay_reset = self.calls.recorder.is_some()
+                        && self.tunnels.is_only_agent(at.listener, &head.fields);
                     self.with_call_context(|services, cx| {
-                        if let Some(call) = cx.on_new_call(conn, at.listener, stream, head, end) {
+                        let call =
+                            cx.on_new_call(conn, at.listener, stream, head, end, may_delay_reset);
+                        if let Some(call) = call {
                             services.connect(cx, call);
                         }
                     });
@@ -496,6 +500,7 @@ impl AgentMachine {
                     replay::abort(services, cx, call, Reason::Canceled);
                 });
             }
+            Timer::Upload(call) => self.with_call_context(|_, cx| cx.on_upload_timer(call)),
             Timer::Shutdown => self.drain_listeners(),
             Timer::GracePeriod(listener) => {
                 if let Some(key) = listener.filter(|key| self.outlasts_grace_period(*key)) {

@@ -1,6 +1,7 @@
 //! The configuration of an agent and its listeners.
 
 use super::capture::CaptureOptions;
+use super::capture::exchange::ServiceTls;
 use super::header_rules::HeaderRules;
 use super::health::options::HealthCheck;
 use super::in_process::InProcess;
@@ -180,6 +181,9 @@ pub struct ListenerOptions {
     pub host_header: HostHeader,
     /// The transport for HTTP/1 connections to the service.
     pub transport: Transport,
+    /// The TLS settings of that transport, for the inspector's curl commands.
+    #[doc(hidden)]
+    pub tls: Option<Arc<ServiceTls>>,
     /// The HTTP version to use with the service. The default is [`Protocol::Auto`] on a plain
     /// transport, and otherwise [`Protocol::Http1`].
     pub protocol: Option<Protocol>,
@@ -238,6 +242,9 @@ pub struct BackendOptions {
     pub host_header: HostHeader,
     /// The transport for HTTP/1 connections.
     pub transport: Transport,
+    /// The TLS settings of that transport.
+    #[doc(hidden)]
+    pub tls: Option<Arc<ServiceTls>>,
     /// The HTTP version.
     pub protocol: Option<Protocol>,
     /// The origin in `X-Forwarded-Host` and `X-Forwarded-Proto`.
@@ -270,6 +277,7 @@ impl ListenerOptions {
             in_process: None,
             host_header: HostHeader::Keep,
             transport: Transport::Plain,
+            tls: None,
             protocol: None,
             rule: None,
             public: false,
@@ -342,6 +350,7 @@ impl ListenerOptions {
             in_process: self.in_process.clone(),
             host_header: self.host_header.clone(),
             transport: self.transport,
+            tls: self.tls.clone(),
             protocol: self.protocol,
             forwarded_host: self.forwarded_host,
             retry_for: self.retry_for,
@@ -358,6 +367,7 @@ impl RouteOptions {
             in_process: None,
             host_header: HostHeader::Keep,
             transport: Transport::Plain,
+            tls: None,
             protocol: None,
             forwarded_host: ForwardedHost::Public,
             retry_for: Duration::ZERO,

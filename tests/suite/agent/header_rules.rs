@@ -8,7 +8,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::agent::HeaderRule;
-use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
+use pico_core::internal::capture::{CaptureOptions, MASKED_VALUE, Replay, ReplayIds};
 use pico_core::rpc::StreamEvent;
 use std::time::Duration;
 
@@ -138,19 +138,32 @@ fn inspector_gets_no_values_and_a_replay_applies_the_rules_once() {
     let conn = accept(&mut rig);
     answered(&mut rig, &mut node, conn, call);
     rig.text(conn);
-    rig.input(Input::Letter(Message::Replay(Box::new(Replay {
-        ids: ReplayIds { id: 2, original: 1 },
-        endpoint: "a".parse().unwrap(),
-        service: "127.0.0.1:3000".into(),
-        head: RequestHead::new(http::Method::GET, b"/", fields(&[("X-Api-Key", "[masked]")])),
-        body: Vec::new(),
-        trailers: None,
-    }))));
+    let replay = |headers: &[(&str, &str)]| {
+        Input::Letter(Message::Replay(Box::new(Replay {
+            ids: ReplayIds { id: 2, original: 1 },
+            endpoint: "a".parse().unwrap(),
+            service: "127.0.0.1:3000".into(),
+            head: RequestHead::new(http::Method::GET, b"/", fields(headers)),
+            body: Vec::new(),
+            trailers: None,
+        })))
+    };
+    rig.input(replay(&[("X-Api-Key", MASKED_VALUE)]));
     let sent = rig.text(conn);
     assert!(sent.contains(KEY) && sent.matches("X-Api-Key").count() == 1, "{sent}");
     rig.wait(Duration::from_secs(1));
     let captured = format!("{:?}", rig.captures).to_lowercase();
     assert!(captured.contains("x-api-key") && !captured.contains("s3cret"), "{captured}");
+
+    for (headers, expected) in [(&[("X-Api-Key", "edited")][..], 1), (&[], 0)] {
+        rig.input(replay(headers));
+        let conn = accept(&mut rig);
+        let sent = rig.text(conn);
+        assert!(
+            !sent.contains(KEY) && sent.matches("X-Api-Key: edited").count() == expected,
+            "{sent}"
+        );
+    }
 }
 
 #[test]

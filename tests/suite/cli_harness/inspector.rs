@@ -143,6 +143,7 @@ pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u
         endpoint: "a".parse().expect("a valid name"),
         service: "localhost:3000".into(),
         origin: Some("http://localhost:3000".into()),
+        tls: None,
         public_url: None,
         client: None,
         user: None,

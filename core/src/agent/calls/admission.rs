@@ -2,6 +2,7 @@
 
 use super::access::{Admitted, Denial};
 use super::context::{CallContext, STOP_SENDING};
+use super::uploads::{Wait, end_of_response};
 use super::{
     Call, CallId, MismatchDetector, PrefixRewrite, Request, access, capture_start, heads, link,
 };
@@ -11,6 +12,7 @@ use crate::access::endpoints::passwords::{CheckStatus, PasswordCheck};
 use crate::access::endpoints::{RuleRejection, basic_challenge};
 use crate::access::login::wire;
 use crate::agent::capture::Direction;
+use crate::agent::capture::exchange::Start;
 use crate::agent::in_process::client_address;
 use crate::agent::io::Timer;
 use crate::agent::listeners::ListenerKey;
@@ -38,7 +40,8 @@ use http::Method;
 
 impl CallContext<'_> {
     /// Handles a new call from the server. Returns it if it needs a connection to the service, and
-    /// `None` if it has been refused or waits for a password check.
+    /// `None` if it has been refused or waits for a password check. With `may_delay_reset`, a
+    /// failure can wait until the request body has been captured.
     pub(crate) fn on_new_call(
         &mut self,
         tunnel: ConnId,
@@ -46,6 +49,7 @@ impl CallContext<'_> {
         stream: StreamId,
         mut head: RequestHead,
         end: bool,
+        may_delay_reset: bool,
     ) -> Option<CallId> {
         let listener = self.listeners.get(key);
         let upgrade = self.upgrade_body_length(&head, end);
@@ -66,13 +70,8 @@ impl CallContext<'_> {
         let refused_by = allowed.as_ref().err().and_then(|why| why.describe(listener, &head));
         let routed = selected.map_err(|why| Denial::Rule((why, None)));
         let mut allowed = allowed.and_then(|admitted| routed.and(Ok(admitted)));
-        let mut admitted = AdmittedRequest::new(&head, is_tcp, client_ip(&head.fields));
-        admitted.forwarded = ForwardedAddresses::from_node(&head.fields);
-        admitted.needs_declaration = needs_declaration;
-        admitted.proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
-        if is_tcp && let Some(name) = colleagues::caller(&head.fields) {
-            admitted.proof = Some(Box::new(Proof::Colleague(name.into())));
-        }
+        let proof = allowed.as_mut().ok().and_then(|allowed| allowed.proof.take());
+        let admitted = admitted_request(&head, is_tcp, needs_declaration, proof);
         let route =
             Route::new(listener, backend, backend.http2_transport(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
@@ -98,10 +97,10 @@ impl CallContext<'_> {
             stripped.rewrite_request(&mut head);
         }
         let capture = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
-            let to = (listener, backend);
-            let mut start = capture_start(self.io.now(), to, &head, route.http2, address);
-            start.user.clone_from(&user);
-            recorder.begin_capture(start, end)
+            let masked = heads::with_masked_rules(&head, backend);
+            let start = capture_start(self.io.now(), (listener, backend), &masked, route.http2);
+            let start = Start { client: address, user: user.clone(), ..start };
+            recorder.begin_capture(start, end, may_delay_reset)
         });
         if let Some(rules) = &backend.header_rules {
             rules.apply_to_request(&head.method, address, &mut head.fields);
@@ -288,9 +287,13 @@ impl CallContext<'_> {
                 recorder.record_data(tap, self.io.now(), Direction::Response, (&bytes, true));
             }
         });
-        self.send_to_server(id, StreamEvent::Response { head, end });
+        let awaits_upload = self.incomplete_capture(id).is_some();
+        self.send_to_server(id, StreamEvent::Response { head, end: end && !awaits_upload });
         if !end {
-            self.send_to_server(id, StreamEvent::Data { bytes, end: true });
+            self.send_to_server(id, StreamEvent::Data { bytes, end: !awaits_upload });
+        }
+        if awaits_upload {
+            return self.finish_after_upload(id, end_of_response(), reason, Wait::AFTER_RESULT);
         }
         if !request_complete {
             self.send_to_server(id, STOP_SENDING);
@@ -305,4 +308,22 @@ impl CallContext<'_> {
         }
         self.reset(id, Reason::Forbidden, false);
     }
+}
+
+/// Returns what a later rule must admit for a call to continue.
+#[inline]
+fn admitted_request(
+    head: &RequestHead,
+    is_tcp: bool,
+    needs_declaration: bool,
+    proof: Option<Box<Proof>>,
+) -> AdmittedRequest {
+    let mut admitted = AdmittedRequest::new(head, is_tcp, client_ip(&head.fields));
+    admitted.forwarded = ForwardedAddresses::from_node(&head.fields);
+    admitted.needs_declaration = needs_declaration;
+    admitted.proof = proof;
+    if is_tcp && let Some(name) = colleagues::caller(&head.fields) {
+        admitted.proof = Some(Box::new(Proof::Colleague(name.into())));
+    }
+    admitted
 }

@@ -1,6 +1,6 @@
 //! The interface of calls to the server, and the end of a call.
 
-use super::{Call, CallId, Calls};
+use super::{Call, CallId, Calls, Wait};
 use crate::agent::io::Io;
 use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::services::Route;
@@ -82,6 +82,9 @@ impl<'a> CallContext<'a> {
             .get_mut(id)
             .is_some_and(|call| call.response_progress == ResponseProgress::Ended)
         {
+            if self.incomplete_capture(id).is_some() {
+                return self.finish_after_upload(id, STOP_SENDING, None, Wait::AFTER_RESULT);
+            }
             self.send_to_server(id, STOP_SENDING);
             self.finish(id, None);
         }
@@ -134,7 +137,17 @@ impl<'a> CallContext<'a> {
 
     /// Aborts a call and sends a reset to the server.
     pub(crate) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
-        self.send_reset(id, reason, started);
+        self.fail(id, Reset { reason, started }, reason);
+    }
+
+    /// Aborts a call because of `reason`, and sends `reset` to the server.
+    pub(super) fn fail(&mut self, id: CallId, reset: Reset, reason: Reason) {
+        let reset = StreamEvent::Reset(reset);
+        let can_wait = reason != Reason::Overloaded;
+        if can_wait && self.incomplete_capture(id).is_some_and(|tap| tap.may_delay_reset) {
+            return self.finish_after_upload(id, reset, Some(reason), Wait::BEFORE_RESULT);
+        }
+        self.send_to_server(id, reset);
         self.finish(id, Some(reason));
     }
 

@@ -32,6 +32,15 @@ pub(super) fn prepare_request(
     None
 }
 
+/// Returns a request as the service receives it, but with placeholders for header rules' values.
+pub(super) fn with_masked_rules(head: &RequestHead, backend: &Backend) -> RequestHead {
+    let mut masked = head.clone();
+    if let Some(rules) = &backend.header_rules {
+        rules.apply_masked(&mut masked.fields);
+    }
+    masked
+}
+
 /// Prepares the headers of a replay, whose `Host` has been rewritten already or edited on purpose.
 pub(super) fn prepare_replay(head: &mut RequestHead, backend: &Backend) {
     strip_internal_headers(&mut head.fields, false);

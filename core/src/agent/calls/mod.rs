@@ -15,10 +15,12 @@ pub(super) mod replay;
 mod request;
 mod response;
 mod retry;
+mod uploads;
 
 pub(super) use context::CallContext;
 pub(super) use diagnosis::Diagnostics;
 pub(super) use request::Request;
+pub(super) use uploads::Wait;
 
 use super::backends::{Backend, BackendKey};
 use super::capture::exchange::{Start, copy_request};
@@ -43,6 +45,7 @@ use crate::proxy::drain::{CallKind, OpenCall};
 use diagnosis::MismatchDetector;
 use host_rewrite::HostRewrite;
 use prefix_rewrite::PrefixRewrite;
+use uploads::Upload;
 
 /// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
 /// call's stream events.
@@ -74,6 +77,9 @@ pub(super) struct Calls {
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls without a tunnel, such as those that the inspector has started, oldest first.
     replays: VecDeque<CallId>,
+    /// The finished calls whose request bodies are still captured. Each keeps its stream open, so
+    /// the stream limit of the tunnels bounds their number.
+    uploads: BTreeMap<CallId, Upload>,
     outcomes: Outcomes,
     log_requests: bool,
     log_queries: bool,
@@ -132,6 +138,7 @@ impl Calls {
             held_for_retry: BTreeMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
             replays: VecDeque::new(),
+            uploads: BTreeMap::new(),
             outcomes: Outcomes::default(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
@@ -324,28 +331,24 @@ impl Call {
     }
 }
 
-/// Describes a request for the inspector, which never receives the values of header rules.
+/// Describes a request for the inspector. `head` must not have the values of header rules.
 fn capture_start(
     time: Instant,
     (listener, backend): (&Listener, &Backend),
     head: &RequestHead,
     http2: bool,
-    client: Option<IpAddr>,
 ) -> Start {
-    let mut masked = head.clone();
-    if let Some(rules) = &backend.header_rules {
-        rules.apply_masked(&mut masked.fields);
-    }
     Start {
         time,
         endpoint: listener.endpoint.clone(),
         service: backend.name.clone(),
         origin: backend.origin(),
+        tls: backend.tls.clone(),
         public_url: backend.in_process_transport.and_then(|_| listener.public_url.clone()),
-        client,
+        client: None,
         user: None,
         http2,
-        head: copy_request(&masked),
+        head: copy_request(head),
         replay: None,
     }
 }

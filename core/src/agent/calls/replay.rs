@@ -24,14 +24,13 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>,
         let listener = cx.listeners.get(backend.key.listener);
         super::heads::prepare_replay(&mut head, backend);
         let route = Route::new(listener, backend, backend.http2_transport(&head.fields, false));
-        let mut start =
-            super::capture_start(cx.io.now(), (listener, backend), &head, route.http2, None);
+        let mut start = super::capture_start(cx.io.now(), (listener, backend), &head, route.http2);
         start.replay = Some(ids);
-        let tap = cx.calls.recorder.as_mut()?.begin_capture(start, end)?;
+        let tap = cx.calls.recorder.as_mut()?.begin_capture(start, end, false)?;
         let peer = backend.in_process_transport.map(|_| client_address(&head));
         if let Some(rules) = &backend.header_rules {
             let client = Some(client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
-            rules.apply_to_request(&head.method, client, &mut head.fields);
+            rules.apply_to_replay(&head.method, client, &mut head.fields);
         }
         Some(Call {
             route,

@@ -8,6 +8,7 @@ use crate::agent::settings::describe_unix_socket_fault;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
+use crate::protocols::rpc::Reset;
 use crate::proxy::call::ResponseProgress;
 
 impl CallContext<'_> {
@@ -88,8 +89,7 @@ impl CallContext<'_> {
             .get_mut(id)
             .is_some_and(|call| self.listeners.is_route_backend(call.route.backend));
         let reason = if is_route { Reason::RouteUnreachable } else { Reason::ServiceUnreachable };
-        self.send_reset(id, reason, started);
-        self.finish(id, Some(Reason::ServiceUnreachable));
+        self.fail(id, Reset { reason, started }, Reason::ServiceUnreachable);
     }
 
     /// Handles a connection failure during a call. Returns `true` if the call must be retried on
@@ -122,8 +122,7 @@ impl CallContext<'_> {
         {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
             // failure of the tunnel rather than of the service.
-            self.send_reset(id, Reason::UpstreamTimeout, started);
-            self.finish(id, Some(reason));
+            self.fail(id, Reset { reason: Reason::UpstreamTimeout, started }, reason);
         } else if call.response_progress < ResponseProgress::HeadersSent {
             // Report `BadResponse`, unless the request's own framing caused the failure.
             let is_request_error = reason == Reason::BadFraming;

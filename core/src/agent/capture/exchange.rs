@@ -3,8 +3,10 @@
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead};
+use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead, is_grpc};
+use crate::proxy::call::is_open_ended;
 use crate::routing::EndpointId;
+use http::StatusCode;
 
 /// The start of a captured call.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,6 +19,8 @@ pub struct Start {
     pub service: String,
     /// The scheme and authority at which another program can reach the service, if it can.
     pub origin: Option<String>,
+    /// The TLS settings that such a program needs.
+    pub tls: Option<Arc<ServiceTls>>,
     /// For a service without an `origin`, the endpoint's URL, if the server has sent one.
     pub public_url: Option<String>,
     /// The client's address, as the entry node reports it.
@@ -29,6 +33,42 @@ pub struct Start {
     pub head: RequestHead,
     /// The IDs of the [`Replay`] that caused the call, if any.
     pub replay: Option<ReplayIds>,
+}
+
+/// The settings of the TLS connections to a service. The agent only reports them.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct ServiceTls {
+    /// Whether the service's certificate is accepted without verification.
+    pub is_insecure: bool,
+    /// The name for SNI and for the verification, if it is not the service's host.
+    pub server_name: Option<String>,
+    /// The path of the additional root CAs.
+    pub root_cas: Option<String>,
+    /// The path of the client certificate.
+    pub cert: Option<String>,
+    /// The path of the client certificate's private key.
+    pub key: Option<String>,
+}
+
+/// A kind of response that consists of messages and can be endless. The worker captures all of it,
+/// and the inspector discards the oldest messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StreamKind {
+    /// A WebSocket, whose request is also a stream.
+    WebSocket,
+    /// A gRPC response.
+    Grpc,
+    /// Server-sent events.
+    Events,
+}
+
+/// When a piece of a stream arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Arrival {
+    /// The number of forwarded bytes before the piece.
+    pub offset: u64,
+    /// When the agent received the piece.
+    pub time: Instant,
 }
 
 /// What has happened to a call after its start, in total or since the previous batch.
@@ -49,6 +89,8 @@ pub struct Progress {
 pub struct Body {
     /// A prefix of the body, which is all of it unless `truncated` is set.
     pub bytes: Vec<u8>,
+    /// For a [stream](StreamKind), the arrivals of its newest pieces, oldest first.
+    pub arrivals: Vec<Arrival>,
     /// The number of bytes that were forwarded.
     pub forwarded_bytes: u64,
     /// Whether some bytes, the trailers or the response headers were omitted.
@@ -110,8 +152,23 @@ impl Start {
     }
 }
 
+impl StreamKind {
+    /// Returns the kind of a response, if it is a stream that can be split without decompression.
+    pub fn of(head: &ResponseHead) -> Option<Self> {
+        if head.status == StatusCode::SWITCHING_PROTOCOLS {
+            head.fields.has_token("upgrade", "websocket").then_some(Self::WebSocket)
+        } else if head.fields.get("content-encoding").is_some() {
+            None
+        } else if is_grpc(&head.fields) {
+            Some(Self::Grpc)
+        } else {
+            is_open_ended(head).then_some(Self::Events)
+        }
+    }
+}
+
 impl Progress {
-    /// Adds a later update of the same call. No body grows beyond `body_bytes`.
+    /// Adds a later update of the same call. Only a stream grows beyond `body_bytes`.
     pub fn merge(&mut self, later: Self, body_bytes: usize) {
         self.request.merge(later.request, body_bytes);
         self.response.merge(later.response, body_bytes);
@@ -138,7 +195,17 @@ impl Progress {
 }
 
 impl Body {
-    fn merge(&mut self, later: Self, body_bytes: usize) {
+    fn merge(&mut self, mut later: Self, body_bytes: usize) {
+        if self.truncated {
+            later.bytes.clear();
+            later.arrivals.clear();
+        }
+        let before = self.forwarded_bytes;
+        let shift = |arrival: Arrival| Arrival { offset: before + arrival.offset, ..arrival };
+        self.arrivals.extend(later.arrivals.into_iter().map(shift));
+        if self.arrivals.len() > 2 * ARRIVALS_MIN {
+            self.arrivals = self.arrivals.split_off(self.arrivals.len() - ARRIVALS_MIN);
+        }
         let len = self.bytes.len() + later.bytes.len();
         if len > self.bytes.capacity() {
             let capacity = (2 * self.bytes.capacity()).min(body_bytes).max(len);
@@ -152,7 +219,9 @@ impl Body {
     }
 
     fn memory_usage(&self) -> usize {
-        self.bytes.capacity() + self.trailers.as_ref().map_or(0, fields_memory_usage)
+        self.bytes.capacity()
+            + self.arrivals.capacity() * size_of::<Arrival>()
+            + self.trailers.as_ref().map_or(0, fields_memory_usage)
     }
 }
 
@@ -174,5 +243,7 @@ pub(super) fn fields_memory_usage(fields: &Fields) -> usize {
     FIELDS_OVERHEAD_BYTES + fields.size() + fields.len() * size_of::<Line>()
 }
 
+/// The number of arrivals that a stream keeps at least, which covers the messages that are shown.
+const ARRIVALS_MIN: usize = 2048;
 /// An upper bound on the fixed part of a field list's allocations.
 const FIELDS_OVERHEAD_BYTES: usize = 128;

@@ -8,6 +8,7 @@
 
 pub(crate) mod exchange;
 
+use super::calls::Wait;
 use super::io::{Io, Timer};
 use super::message::Message;
 use crate::basics::id::WorkerId;
@@ -18,8 +19,9 @@ use crate::basics::token_bucket::TokenBucket;
 use crate::basics::varint::to_u64;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{Fields, ResponseHead};
+use crate::protocols::http1::framing;
 use core::mem;
-use exchange::{Body, End, Progress, Start, copy_fields, fields_memory_usage};
+use exchange::{Arrival, Body, End, Progress, Start, StreamKind, copy_fields, fields_memory_usage};
 
 /// How a worker captures its calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +69,14 @@ pub(super) struct CallCapture {
     request_bytes_remaining: usize,
     response_bytes_remaining: usize,
     is_replay: bool,
+    /// Whether the response is a stream, of which the inspector keeps the newest messages.
+    is_stream: bool,
+    /// The captured size of the request body, while a replay needs only the rest of that body.
+    pub(super) awaited_body_bytes: Option<usize>,
+    /// Whether a reset can wait for that rest, because no other agent could serve the request.
+    pub(super) may_delay_reset: bool,
+    /// How long the end of the response can wait for that rest, if the end would stop the upload.
+    pub(super) wait_before_end: Option<Wait>,
     /// The cause of a failure, in more detail than its reason.
     pub(super) failure_detail: Option<String>,
     /// The reason for a failure that the call itself does not end with.
@@ -105,7 +115,12 @@ impl Recorder {
     }
 
     /// Starts capturing a call, unless the batch is full. `end` is set if the request has no body.
-    pub(super) fn begin_capture(&mut self, start: Start, end: bool) -> Option<Box<CallCapture>> {
+    pub(super) fn begin_capture(
+        &mut self,
+        start: Start,
+        end: bool,
+        may_delay_reset: bool,
+    ) -> Option<Box<CallCapture>> {
         self.has_updates = true;
         if !self.reserve(start.memory_usage() + size_of::<Update>()) {
             self.batch.missed_calls += 1;
@@ -113,6 +128,9 @@ impl Recorder {
         }
         self.captured_call_count += 1;
         let is_replay = start.replay.is_some();
+        let fields = &start.head.fields;
+        let fits = framing::upgrade_body_length(fields) <= to_u64(self.options.body_bytes_max);
+        let awaits_body = !end && fits && fields.get("upgrade").is_none();
         let mut progress = Progress::default();
         progress.request.ended_at = end.then_some(start.time);
         self.batch
@@ -124,6 +142,8 @@ impl Recorder {
             request_bytes_remaining: left,
             response_bytes_remaining: left,
             is_replay,
+            awaited_body_bytes: awaits_body.then_some(0),
+            may_delay_reset,
             ..CallCapture::default()
         };
         Some(Box::new(tap))
@@ -141,6 +161,13 @@ impl Recorder {
         // A failed attempt to connect does not explain a later failure.
         tap.failure_detail = None;
         let fits = self.reserve(fields_memory_usage(&head.fields) + head.phrase().len());
+        if let Some(kind) = StreamKind::of(head) {
+            tap.is_stream = true;
+            tap.response_bytes_remaining = usize::MAX;
+            if kind == StreamKind::WebSocket && tap.request_bytes_remaining > 0 {
+                tap.request_bytes_remaining = usize::MAX;
+            }
+        }
         let copy = if fits {
             let fields = copy_fields(&head.fields, head.phrase().len());
             ResponseHead::new(head.status, head.phrase(), fields)
@@ -180,7 +207,15 @@ impl Recorder {
         self.has_updates |= end || *left > 0;
         *left = if truncated { 0 } else { *left - kept.len() };
         self.batch_bytes_remaining -= if is_exempt { 0 } else { 2 * kept.len() };
+        if matches!(direction, Direction::Request) {
+            let awaited = tap.awaited_body_bytes.filter(|_| !end && !truncated);
+            tap.awaited_body_bytes = awaited.map(|count| count + kept.len());
+        }
+        let is_timed = tap.is_stream && !kept.is_empty() && self.reserve(2 * size_of::<Arrival>());
         let body = self.body(tap, direction);
+        if is_timed {
+            body.arrivals.push(Arrival { offset: body.forwarded_bytes, time: now });
+        }
         body.bytes.extend_from_slice(kept);
         body.forwarded_bytes = body.forwarded_bytes.saturating_add(to_u64(bytes.len()));
         body.truncated |= truncated;

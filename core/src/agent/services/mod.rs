@@ -291,7 +291,7 @@ impl Services {
         id: CallId,
         mut event: StreamEvent,
     ) {
-        let Some(call) = cx.calls.get_mut(id) else { return };
+        let Some(call) = cx.calls.get_mut(id) else { return cx.on_late_event(id, event) };
         let route = call.route;
         let passes = match &mut event {
             StreamEvent::Request { .. } | StreamEvent::Response { .. } => false,

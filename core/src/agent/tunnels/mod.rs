@@ -30,6 +30,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
+use crate::protocols::http1::rules::REPLICA_HEADER;
 use crate::protocols::protection::ACCESS_REPORTS_HEADER;
 use crate::protocols::rpc;
 use crate::routing::EndpointId;
@@ -218,6 +219,12 @@ impl Tunnels {
             && group.state == ListenerState::Active
             && group.is_online()
             && group.access.is_unshared()
+    }
+
+    /// Returns whether no other agent could serve a request that a listener refuses. The nodes'
+    /// reports ignore a standby, but each request for an endpoint with a standby names a replica.
+    pub(super) fn is_only_agent(&self, listener: ListenerKey, request: &Fields) -> bool {
+        self.groups.at(listener).access.is_unshared() && request.get(REPLICA_HEADER).is_none()
     }
 
     pub(super) fn is_stopped(&self, listener: ListenerKey) -> bool {

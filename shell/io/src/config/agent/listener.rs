@@ -3,6 +3,7 @@
 use super::access::ServiceAccess;
 use super::health_check::ServiceHealth;
 use super::links::PrivateLinks;
+use super::profiles::describe_tls;
 use super::public_ports::PortRequest;
 use super::{Agent, Folder, HttpVersion};
 use crate::config::Refusal;
@@ -127,6 +128,7 @@ impl Agent {
     ) -> Result<(), Vec<ConfigError>> {
         settings.apply_to_listener(&mut listener, &target);
         let tls = matches!(target, Target::Https).then(|| settings.tls.clone());
+        listener.tls = tls.as_ref().map(|tls| describe_tls(tls, &listener.host_header));
         let (transport, http2) =
             self.add_service_transports(tls, &listener.service, &listener.host_header)?;
         let version = match target {

@@ -10,7 +10,9 @@ use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use pico_core::agent::{HostHeader, Proxy, Server, Service};
 use pico_core::host::Transport;
+use pico_core::internal::capture::ServiceTls;
 use rustls::pki_types::ServerName;
+use std::path::{self, PathBuf};
 use std::sync::Arc;
 
 impl Agent {
@@ -121,6 +123,19 @@ impl Agent {
             errors.report("connect.tls", "connect.url must start with https:// to use TLS options");
         }
     }
+}
+
+/// Describes the TLS settings of a service for a program that runs in another directory.
+pub(super) fn describe_tls(tls: &ClientTls, host_header: &HostHeader) -> Arc<ServiceTls> {
+    let absolute = |file: &PathBuf| Some(path::absolute(file).ok()?.display().to_string());
+    let sni = || sni_name(host_header).map(|name| name.to_str().into_owned());
+    Arc::new(ServiceTls {
+        is_insecure: tls.insecure,
+        server_name: tls.server_name.clone().or_else(sni),
+        root_cas: tls.root_cas.as_ref().and_then(absolute),
+        cert: tls.cert.as_ref().and_then(absolute),
+        key: tls.key.as_ref().and_then(absolute),
+    })
 }
 
 /// Replaces the masked value of `connect.proxy-url` in `settings` with the effective proxy URL,

@@ -3,6 +3,7 @@
 mod draft;
 
 use super::listener::ListenerSettings;
+use super::profiles::describe_tls;
 use super::{Agent, Folder, HttpVersion, NEEDS_HTTPS, items};
 use crate::config::document::{Entry, ROUTES_KEY};
 use crate::config::listener_item::ListenerItem;
@@ -157,6 +158,7 @@ impl Agent {
             return Err(format!("the address {NEEDS_HTTPS}"));
         }
         let tls = secure.then(|| settings.tls.clone());
+        let described = tls.as_ref().map(|tls| describe_tls(tls, &settings.host_header));
         let transports = self.add_service_transports(tls, &service, &settings.host_header);
         let (transport, http2) =
             transports.map_err(|wrong| ConfigError::join(wrong, "tls.", "; "))?;
@@ -164,6 +166,7 @@ impl Agent {
         options.strip_prefix = draft.strip_prefix == Some(true);
         let backend = &mut options.backend;
         backend.transport = transport;
+        backend.tls = described;
         backend.protocol = Some(settings.protocol.to_protocol(http2));
         settings.apply_to_route(backend);
         backend.validate(&self.options.listeners[index].endpoint).map_err(|why| why.to_string())?;
