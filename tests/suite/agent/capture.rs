@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
+use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, answered, data, settings};
 use crate::node::kit::public_rule;
 use bytes::BytesMut;
 use http::StatusCode;
@@ -11,7 +11,7 @@ use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Address, Input};
 use pico_core::http2::server as http2;
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::internal::agent::InProcess;
+use pico_core::internal::agent::{AccessReport, InProcess};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Machine as _, Seed};
@@ -24,7 +24,7 @@ const BODY_BYTES: usize = 16;
 const BATCH_BYTES: usize = 8 * 1024;
 const WORKER: WorkerId = WorkerId(3);
 
-fn start(change: impl FnOnce(&mut Options)) -> (Rig, Node, Inspector) {
+fn options(change: impl FnOnce(&mut Options)) -> Options {
     let mut options = settings(&["a"]);
     let (port, body_bytes, batch_bytes) = (Inspector::PORT, BODY_BYTES, BATCH_BYTES);
     options.capture = Some(CaptureOptions {
@@ -34,7 +34,11 @@ fn start(change: impl FnOnce(&mut Options)) -> (Rig, Node, Inspector) {
         batch_bytes_max: batch_bytes,
     });
     change(&mut options);
-    let mut rig = Rig::new(options);
+    options
+}
+
+fn start(change: impl FnOnce(&mut Options)) -> (Rig, Node, Inspector) {
+    let mut rig = Rig::new(options(change));
     let node = rig.online();
     (rig, node, Inspector::new(BODY_BYTES, 1 << 20))
 }
@@ -248,6 +252,96 @@ fn an_edited_replay_keeps_masked_values_and_cannot_choose_its_destination() {
     assert!(rig.dials.is_empty());
 }
 
+/// Starts an agent whose node has reported whether the endpoint has another agent.
+fn start_reported(shared: bool, change: impl FnOnce(&mut Options)) -> (Rig, Node, Inspector) {
+    let mut rig = Rig::new(options(change));
+    let conn = rig.dialed(SERVER);
+    rig.connect(conn);
+    let mut node = Node::accept_with(&mut rig, conn, 0, &[("x-pico-access", "1")]);
+    node.pump(&mut rig);
+    let mut report = AccessReport::default();
+    report.shared = shared;
+    node.tunnel.send_access_report(&report);
+    node.pump(&mut rig);
+    (rig, node, Inspector::new(BODY_BYTES, 1 << 20))
+}
+
+fn refuse_connection(rig: &mut Rig) {
+    let local = rig.dialed(SERVICE);
+    rig.refuse(local);
+}
+
+#[test]
+fn body_that_arrives_after_the_failure_of_its_request_is_captured() {
+    let respond = |response: &'static str| {
+        move |rig: &mut Rig| {
+            let local = accept(rig);
+            rig.receive(local, response.as_bytes());
+        }
+    };
+    let is_late = |rig: &mut Rig| {
+        refuse_connection(rig);
+        rig.wait(Duration::from_secs(1));
+    };
+    let allowed = ("x-pico-client", "192.0.2.1");
+    // A header, what happens, and how the node's events start before and after the body.
+    let scenes: [(_, &dyn Fn(&mut Rig), _, _); 8] = [
+        (allowed, &refuse_connection, "", "ServiceUnreachable false"),
+        (("Expect", "100-continue"), &refuse_connection, "100", "ServiceUnreachable false"),
+        (allowed, &is_late, "502{", "."),
+        (("x-pico-client", "198.51.100.1"), &|_| (), "403{", "."),
+        (allowed, &respond("HTTP/1.1 401 No\r\nContent-Length: 2\r\n\r\nno"), "401no", "."),
+        (allowed, &respond("HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"), "404", "."),
+        (allowed, &respond("HTTP/1.1 204 OK\r\nConnection: close\r\n\r\n"), "204.", ""),
+        (allowed, &respond("nonsense\r\n\r\n"), "", "BadResponse"),
+    ];
+    for (header, scene, before, after) in scenes {
+        let (mut rig, mut node, mut inspector) = start_reported(false, |options| {
+            let networks = vec!["192.0.2.0/24".parse().unwrap()];
+            options.listeners[0].rule = Some(public_rule("a", |rule| rule.networks = networks));
+        });
+        let headers = [header, ("X-Forwarded-For", "192.0.2.1"), ("Content-Length", "5")];
+        let call = node.call(&mut rig, "POST", &headers, false);
+        scene(&mut rig);
+        node.pump(&mut rig);
+        let heard = node.heard(call).concat();
+        assert!(heard.starts_with(before) && (before.ends_with('{') || heard == before), "{heard}");
+        node.say(&mut rig, call, data(b"hel", false));
+        node.say(&mut rig, call, data(b"lo", true));
+        let heard = node.heard(call).concat();
+        assert!(heard.starts_with(after), "{before}: {heard}");
+        replay(&mut rig, &mut inspector, "");
+        let local = accept(&mut rig);
+        assert!(rig.text(local).ends_with("\r\n\r\nhello"), "{before}");
+    }
+}
+
+#[test]
+fn failure_waits_for_no_body_that_is_too_large_or_that_another_agent_could_serve() {
+    for (shared, header) in [
+        (true, ("Content-Length", "5")),
+        (false, ("x-pico-replica", "primary")),
+        (false, ("Content-Length", "17")),
+    ] {
+        let (mut rig, mut node, _) = start_reported(shared, |_| ());
+        let call = node.call(&mut rig, "POST", &[header], false);
+        refuse_connection(&mut rig);
+        node.pump(&mut rig);
+        assert_eq!(node.heard(call), ["ServiceUnreachable false"], "{header:?}");
+    }
+}
+
+#[test]
+fn wait_for_a_body_that_never_arrives_ends() {
+    let (mut rig, mut node, mut inspector) = start_reported(false, |_| ());
+    let call = node.call(&mut rig, "POST", &[], false);
+    refuse_connection(&mut rig);
+    rig.pass([&mut node], 3);
+    assert_eq!(node.heard(call).last().unwrap(), "Closed true");
+    let shown = show(&mut rig, &mut inspector, 1);
+    assert!(shown["not_replayable"].is_string() && shown["took_us"] == 0, "{shown}");
+}
+
 #[test]
 fn a_truncated_incomplete_or_upgraded_request_is_not_replayed() {
     let scenes: [fn(&mut Rig, &mut Node); 4] = [
@@ -316,9 +410,40 @@ fn websocket_messages_are_shown_in_both_directions() {
     node.pump(&mut rig);
     node.say(&mut rig, call, data(b"\x81\x85\x37\xfa\x21\x3d\x7f\x9f\x4d\x51\x58", false));
     let shown = show(&mut rig, &mut inspector, 1);
-    let hello = json!({ "name": "text", "size": 5, "format": "text", "text": "Hello" });
-    assert_eq!(shown["request"]["body"]["parts"], json!([hello]));
-    assert_eq!(shown["response"]["body"]["parts"], json!([hello, hello]));
+    let hello = |time_us: u32| json!({ "name": "text", "size": 5, "format": "text", "text": "Hello", "time_us": time_us });
+    assert_eq!(shown["request"]["body"]["parts"], json!([hello(0)]));
+    assert_eq!(shown["response"]["body"]["parts"], json!([hello(0), hello(0)]));
+    assert_eq!(inspector.get("?q=hello")["requests"][0]["id"], 1);
+
+    // These exceed the limit. The first refers to a compressed message that is then discarded.
+    rig.wait(Duration::from_millis(3));
+    rig.receive(local, b"\xc1\x05\xf2\x00\x11\x00\x00\x88\x03\x03\xe9!");
+    let body = show(&mut rig, &mut inspector, 1)["response"]["body"].take();
+    let close = &body["parts"][1];
+    assert_eq!(body["parts"][0], hello(3000));
+    assert_eq!(
+        json!([close["close_code"], close["text"], body["truncated"]]),
+        json!([1001, "!", false])
+    );
+    assert_eq!(body["warning"], "the oldest 2 messages are omitted");
+}
+
+#[test]
+fn event_stream_keeps_its_newest_lines_until_one_exceeds_the_limit() {
+    let (mut rig, mut node, mut inspector) = start(|_| ());
+    node.call(&mut rig, "GET", &[], true);
+    let local = accept(&mut rig);
+    rig.receive(local, b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n");
+    for (sent, text, truncated) in [
+        ("data: 1\ndata: 2\n", "data: 1\ndata: 2\n", false),
+        ("data: 3\n", "data: 3\n", false),
+        ("data: far too long\n", "data: far too lo", true),
+        ("data: 4\n", "data: far too lo", true),
+    ] {
+        rig.receive(local, sent.as_bytes());
+        let body = show(&mut rig, &mut inspector, 1)["response"]["body"].take();
+        assert_eq!(json!([body["text"], body["truncated"]]), json!([text, truncated]));
+    }
 }
 
 #[test]

@@ -5,8 +5,10 @@
 use data_encoding::BASE64;
 use pico_core::agent::Message;
 use pico_core::id::WorkerId;
+use pico_core::internal::capture::ServiceTls;
 use pico_tests::inspector::{Inspector, captured};
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 
 fn with_request(target: &str, headers: &[(&str, &str)], body: &[u8]) -> Inspector {
@@ -130,6 +132,65 @@ fn requests_are_filtered_paged_and_deleted() {
 }
 
 #[test]
+fn search_finds_decoded_text() {
+    let gzip = BASE64.decode(GZIP.as_bytes()).unwrap();
+    for (header, body, query) in [
+        (("Content-Type", "application/x-www-form-urlencoded"), &b"a=b+%C3%A9"[..], "b+%C3%A9"),
+        (("Content-Encoding", "gzip"), &gzip[..], "%22n%22:+1"),
+        (("A", "b"), &br#"["caf\u00e9"]"#[..], "caf%C3%A9"),
+        (("Upgrade", "websocket"), &b"\x81\x85\x37\xfa\x21\x3d\x7f\x9f\x4d\x51\x58"[..], "hello"),
+        (("Host", "shop.example"), &[][..], "host:+shop.example"),
+        (("A", "b"), &[][..], "localhost:3000"),
+    ] {
+        let mut inspector = with_request("/", &[header], body);
+        assert_eq!(ids(&inspector.get(&format!("?q={query}"))), [1], "{query}");
+        assert!(ids(&inspector.get(&format!("?q={query}x"))).is_empty(), "{query}");
+    }
+}
+
+const GZIP: &str = "H4sIAAAAAAAAA6tWKsnPTs1TslIqNk4uSi1R0lHKU7IyrAUA+kkiyxgAAAA=";
+
+#[test]
+fn edit_keeps_the_encoding_and_the_bytes_of_other_headers() {
+    let mut inspector = Inspector::new(1 << 20, 1 << 22);
+    let headers: [(_, &[u8]); 2] = [("X-Name", b"caf\xe9"), ("Content-Encoding", b"gzip")];
+    inspector.deliver(captured(1, b"/", &headers, &BASE64.decode(GZIP.as_bytes()).unwrap()));
+    let headers = inspector.get("/1")["request"]["headers"].take();
+    let edits = json!({ "headers": headers, "body": "edited", "compress": true });
+    inspector.begin("POST", "/1/replay", &edits.to_string());
+    let Some((_, Message::Replay(replay))) = inspector.sent.pop() else { panic!() };
+    assert_eq!(replay.head.fields.get("x-name"), Some(&b"caf\xe9"[..]));
+    assert_eq!(replay.head.fields.get("content-encoding"), Some(&b"gzip"[..]));
+    let sent = body(("Content-Encoding", "gzip"), &replay.body);
+    assert_eq!(json!([sent["text"], sent["decompressed"]]), json!(["edited", 6]));
+
+    let edits = json!({ "headers": [["Content-Encoding", "br"]], "body": "", "compress": true });
+    let conn = inspector.begin("POST", "/1/replay", &edits.to_string());
+    assert_eq!(inspector.response(conn).unwrap().0, 400);
+}
+
+#[test]
+fn curl_command_has_the_tls_settings_of_the_service() {
+    let mut message = captured(1, b"/", &[], b"");
+    let Message::Captured(_, batch) = &mut message else { panic!() };
+    let start = batch.updates.get_mut(&1).unwrap().start.as_mut().unwrap();
+    start.origin = Some("https://[::1]".into());
+    start.tls = Some(Arc::new(ServiceTls {
+        is_insecure: true,
+        server_name: Some("app.test".into()),
+        root_cas: Some("/ca".into()),
+        cert: Some("/a:b".into()),
+        key: None,
+    }));
+    let mut inspector = Inspector::new(1 << 20, 1 << 22);
+    inspector.deliver(message);
+    let command = inspector.get("/1")["curl"].take();
+    let options =
+        r"-k --cacert '/ca' --cert '/a\:b' --connect-to '::[::1]:443' 'https://app.test/'";
+    assert!(command.as_str().unwrap().contains(options), "{command}");
+}
+
+#[test]
 fn long_poll_returns_on_a_matching_change_or_a_deletion() {
     let mut inspector = with_request("/hook", &[], b"");
     let since = inspector.get("")["version"].take();
@@ -187,6 +248,20 @@ fn credentials_appear_nowhere_until_they_are_revealed() {
         ),
         (json, r#"["\/?a=1\u0026code=S3CR3T", "\u0020Bearer S3CR3T", "user[token][]=S3CR3T"]"#),
         (json, r#"{"query":"mutation { login(name: \"a\", password: \"S3CR3T\") }"}"#),
+        (
+            json,
+            r#"{"tokens": ["S3CR3T"], "apiKeys": [{"a": "S3CR3T"}], "access_tokens": "S3CR3T"}"#,
+        ),
+        (
+            json,
+            r#"["{\"tokens\":[\"S3CR3T\"]}", "a: b\npassword: S3CR3T", "\"pin\":[", {"pw": "S3CR3T"}]"#,
+        ),
+        (
+            "text/yaml",
+            "password: a S3CR3T\r\ndb:\n- token: |\n    S3CR3T\n\n    S3CR3T\n  a: {pw: S3CR3T}",
+        ),
+        ("text/yaml", "api_keys:\n- S3CR3T\n- S3CR3T\nsecrets:\n  db: S3CR3T\ntokens: [S3CR3T]"),
+        ("text/toml", "password = \"S3CR3T\"\ntoken = S3CR3T"),
         ("application/graphql", r#"{ login(password:"S3CR3T") }"#),
         (form, "user%5Bpassword%5D=a;S3CR3T&payload=%7B%22token%22%3A%22S3CR3T%22%7D"),
         ("text/xml", r#"<a token="S3CR3T"><ws:Password type="x">S3CR3T</ws:Password></a>"#),
@@ -214,10 +289,12 @@ fn credentials_appear_nowhere_until_they_are_revealed() {
 fn ordinary_values_are_not_masked() {
     let text = concat!(
         r#"{"author":"a","max_tokens":9,"token_type":"bearer","key":"k","code":1,"secret":null,"#,
-        r#""label":"Your password: ","Token:":"a\n","query":"query($password: String)"}"#
+        r#""label":"Your password: ","Token:":"a\n","query":"query($password: String)","tokens":9}"#,
+        "\ntokens: 9\nsecret: null\nEnter the password: twice"
     );
     let headers = [("Idempotency-Key", "1"), ("Access-Control-Allow-Credentials", "true")];
-    let shown = with_request("/?page=2&keyword=a", &headers, text.as_bytes()).get("/1");
+    let shown =
+        with_request("/?page=2&keyword=a&max_tokens=9", &headers, text.as_bytes()).get("/1");
     assert_eq!(json!([shown["masked"], shown["request"]["body"]["text"]]), json!([0, text]));
 }
 
@@ -242,7 +319,7 @@ fn bodies_are_decompressed_up_to_a_size_limit() {
     let sample = |text: &str| BASE64.decode(text.as_bytes()).unwrap();
     let zstd = |window: u8, blocks: &[u8]| [b"\x28\xb5\x2f\xfd\0", &[window][..], blocks].concat();
     for (encoding, bytes) in [
-        ("gzip", sample("H4sIAAAAAAAAA6tWKsnPTs1TslIqNk4uSi1R0lHKU7IyrAUA+kkiyxgAAAA=")),
+        ("gzip", sample(GZIP)),
         ("deflate", sample("eJyrVirJz07NU7JSKjZOLkotUdJRylOyMqwFAGL0B3k=")),
         ("deflate", sample("q1Yqyc9OzVOyUio2Ti5KLVHSUcpTsjKsBQA=")),
         ("BR", sample("iwuAeyJ0b2tlbiI6InMzY3JldCIsIm4iOjF9Aw==")),

@@ -22,6 +22,8 @@ pico_support::once!(
     another_account_needs_the_key,
     the_key_stays_out_of_output_that_others_can_read,
     the_page_acts_on_no_request_of_a_restarted_agent,
+    the_page_sends_what_it_shows_and_follows_changes,
+    body_that_follows_its_headers_is_replayable_although_the_service_is_down,
 );
 
 const INSPECT: [&str; 5] = ["--inspect", "--inspector.port", "0", "--log.level", "info"];
@@ -40,7 +42,7 @@ fn api(inspector: SocketAddr, method: &str, rest: &str) -> (u16, Value) {
         .send(format!("{method} /api/requests{rest} HTTP/1.1\r\nHost: {inspector}\r\n\r\n"))
         .unwrap();
     let response = client.response(method);
-    (response.status, serde_json::from_slice(&response.body).unwrap())
+    (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }
 
 /// Returns the newest request that matches `query`, once it has ended.
@@ -83,6 +85,25 @@ fn requests_of_all_workers_are_shown_and_replayed(on: &'static Runtime) {
     }
     agent.terminate();
     assert!(agent.wait().status.success());
+}
+
+fn body_that_follows_its_headers_is_replayable_although_the_service_is_down(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let mut agent = Agent::with(on, server.upstream, "a", &dead_address().to_string(), &INSPECT);
+    let inspector = address(&mut agent.process);
+    let body = vec![b'a'; 1 << 20];
+    for (path, awaits_response) in [("/prompt", false), ("/late", true)] {
+        let mut client = server.client();
+        let head = format!("Host: a\r\nx-pico-endpoint: a\r\nContent-Length: {}", body.len());
+        client.send(format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n")).unwrap();
+        let early = awaits_response.then(|| client.response("POST"));
+        client.send(&body).unwrap();
+        let response = early.unwrap_or_else(|| client.response("POST"));
+        assert_eq!(response.code(), "service_unreachable");
+        let id = finished(inspector, &format!("path={path}"))["id"].take();
+        let (status, replay) = api(inspector, "POST", &format!("/{id}/replay"));
+        assert_eq!(json!([status, replay["bytes_in"]]), json!([200, body.len()]), "{path}");
+    }
 }
 
 fn the_inspector_cannot_be_reached_through_any_agent(on: &'static Runtime) {
@@ -209,6 +230,83 @@ fn the_page_acts_on_no_request_of_a_restarted_agent(on: &'static Runtime) {
     assert_eq!(browser.problems(), [""; 0]);
 }
 
+fn the_page_sends_what_it_shows_and_follows_changes(on: &'static Runtime) {
+    let Some(mut browser) = Browser::start() else { return };
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let flags = [&INSPECT[..], &["--service.request-headers", "X-Key: rule"]].concat();
+    let mut agent = Agent::with(on, server.upstream, "a", &service.address.to_string(), &flags);
+    let inspector = address(&mut agent.process);
+    let receive = |len| {
+        let mut peer = service.accept();
+        let request = [peer.until(b"\r\n\r\n"), peer.bytes(len)].concat();
+        peer.send("HTTP/1.1 204 OK\r\nConnection: close\r\n\r\n").unwrap();
+        String::from_utf8(request).unwrap()
+    };
+    let body = "{\"a\":1}\r\n{\"b\":2}\n{\"c\":3}\r\n";
+    let _client = send(&server, "POST /lines", b"", body.as_bytes());
+    receive(body.len());
+    browser.open(&format!("http://{inspector}/#1"));
+    browser.click("#tab-curl");
+    browser.wait_for_text("#panel .notice", "header rule sets X-Key");
+
+    browser.click("#edit");
+    browser.eval(
+        "const { headers, body } = document.querySelector('#editor form');
+         headers.value = headers.value.replace('[masked-by-header-rule]', 'edited');
+         body.value = body.value.replace('2', '7')",
+    );
+    browser.click("#send");
+    let sent = receive(body.len());
+    assert!(
+        sent.contains("X-Key: edited\r\n") && sent.ends_with(&body.replace('2', "7")),
+        "{sent}"
+    );
+
+    // The second click of a double click arrives when the page already shows the replay.
+    browser.wait_for_text("#detail", "Request #2");
+    browser.eval(
+        "document.querySelector('#replay').dispatchEvent(new MouseEvent('click', \
+         { bubbles: true, detail: 2 }))",
+    );
+    browser.click("#edit");
+    browser.eval("history.back()");
+    browser.wait_for_text("#detail", "Request #1");
+    browser.wait_until("!document.querySelector('#editor').open");
+    assert_eq!(api(inspector, "DELETE", "/1").0, 204);
+    browser.wait_for_text("#detail", "no request 1");
+
+    let upgrade = b"Connection: upgrade\r\nUpgrade: websocket\r\n";
+    let _socket = send(&server, "GET /socket", upgrade, b"");
+    let mut peer = service.accept();
+    assert!(peer.until(b"\r\n\r\n").starts_with(b"GET /socket"));
+    peer.send([&b"HTTP/1.1 101 OK\r\n"[..], upgrade, b"\r\n"].concat()).unwrap();
+    browser.wait_for_text("#list", "/socket");
+    browser.click("#clear");
+    browser.wait_for_text("#totals", "1 request");
+    browser.resize(390, 844);
+    browser.click("#list a");
+    browser.wait_for_text("h1", "/socket");
+    peer.send([&b"\x81\x01a".repeat(1300)[..], b"\x88\x05\x03\xe9bye"].concat()).unwrap();
+    browser.wait_for_text("#panel", "oldest 301 messages");
+    browser.wait_for_text("#panel", "1001 going away: bye");
+    browser.wait_until("document.querySelector('.stream').scrollTop > 0");
+    browser.wait_until(r"/:\d\d\.\d{3}/.test(document.querySelector('.stream small').innerText)");
+    browser.eval("history.back()");
+    browser.wait_until("document.activeElement.matches('#list a')");
+
+    browser.resize(1280, 800);
+    let _client = send(&server, "POST /last", b"", b"");
+    receive(0);
+    browser.wait_for_text("#list", "/last");
+    browser.click("#list a");
+    browser.wait_for_text("h1", "/last");
+    browser.wait_for_text("#detail", "Total");
+    agent.process.kill();
+    browser.click("#replay");
+    browser.wait_for_text("#toast", "not running");
+    assert_eq!(browser.problems(), [""; 0]);
+}
+
 fn exported_curl_command_reproduces_a_hostile_request_exactly(on: &'static Runtime) {
     if Command::new("curl").arg("--version").output().is_err() {
         return skip_without("curl");
@@ -300,5 +398,17 @@ fn the_page_shows_hostile_requests_as_text_and_replays_them(on: &'static Runtime
     );
     browser.click("#clear");
     browser.wait_for_text("#none", "No requests yet");
+
+    // The API returns at most 1,000 requests at a time.
+    let mut client = server.client();
+    for _ in 0..1001 {
+        client.call("GET", "/", "a", "");
+    }
+    browser.fill("[name=q]", "/");
+    browser.wait_for_text("#totals", "200 of 1,001 requests");
+    for _ in 0..5 {
+        browser.click("#more button");
+    }
+    browser.wait_until("document.querySelectorAll('#list a').length === 1001");
     assert_eq!(browser.problems(), [""; 0]);
 }

@@ -1,22 +1,28 @@
 //! Interprets a captured body: decompresses it, detects its format and masks its credentials.
 
 use super::decompress::{self, DECOMPRESSED_MAX, decompress, may_decompress};
-use super::json::to_string_lossy;
+use super::json::{micros_since, to_string_lossy};
 use super::mask::{Mask, PLACEHOLDERS_MAX, form_pairs};
 use super::parts::{self, Message, MultipartSection};
 use super::reply::serialized_len;
 use super::route::form_decode;
 use super::store::Entry;
+use super::stream::Discarded;
 use data_encoding::BASE64;
+use pico_core::Instant;
 use pico_core::head::{Fields, elements};
 use pico_core::internal::capture::Body;
 use serde_json::{Value, json};
 use std::borrow::Cow;
+use std::collections::VecDeque;
 use strum::IntoStaticStr;
 
 /// A captured body without its content encoding.
 pub(super) struct DecodedBody<'a> {
     body: &'a Body,
+    discarded: &'a Discarded,
+    /// When the request arrived.
+    started_at: Instant,
     is_complete: bool,
     pub(super) bytes: Cow<'a, [u8]>,
     /// Why `bytes` is not the whole decompressed body, if it is not.
@@ -40,24 +46,39 @@ impl<'a> DecodedBody<'a> {
     pub(super) fn of_request(entry: &'a Entry) -> Self {
         let body = &entry.progress.request;
         let fields = &entry.start.head.fields;
-        Self::new(entry, body, fields, entry.is_request_complete())
+        Self::new(entry, body, &entry.discarded_request, fields, entry.is_request_complete())
     }
 
     pub(super) fn of_response(entry: &'a Entry, fields: &'a Fields) -> Self {
         let body = &entry.progress.response;
-        Self::new(entry, body, fields, body.ended_at.is_some())
+        Self::new(entry, body, &entry.discarded_response, fields, body.ended_at.is_some())
     }
 
-    fn new(entry: &Entry, body: &'a Body, fields: &'a Fields, is_complete: bool) -> Self {
+    fn new(
+        entry: &Entry,
+        body: &'a Body,
+        discarded: &'a Discarded,
+        fields: &'a Fields,
+        is_complete: bool,
+    ) -> Self {
+        let started_at = entry.start.time;
         // The frames after an upgrade have no content encoding.
         if entry.is_upgraded() && fields.has_token("upgrade", "websocket") {
             let bytes = Cow::Borrowed(&body.bytes[..]);
             let format = Format::WebSocket;
-            return Self { body, is_complete, bytes, decompress_error: None, format };
+            return Self {
+                body,
+                discarded,
+                started_at,
+                is_complete,
+                bytes,
+                decompress_error: None,
+                format,
+            };
         }
         let (bytes, error) = decode(&body.bytes, fields);
         let format = Format::detect(&bytes, fields);
-        Self { body, is_complete, bytes, decompress_error: error, format }
+        Self { body, discarded, started_at, is_complete, bytes, decompress_error: error, format }
     }
 
     /// Returns the body object of the API.
@@ -67,6 +88,7 @@ impl<'a> DecodedBody<'a> {
         let mut value = json!({
             "size": self.body.forwarded_bytes,
             "captured": self.body.bytes.len(),
+            "discarded": self.discarded.bytes,
             "truncated": self.body.truncated,
             "complete": self.is_complete,
             "decompressed": matches!(self.bytes, Cow::Owned(_)).then_some(self.bytes.len()),
@@ -93,11 +115,11 @@ impl<'a> DecodedBody<'a> {
         } else if matches!(self.format, Format::Binary) {
             value["base64"] = BASE64.encode(&self.bytes).into();
         }
-        if let (Some((parts, has_more)), is_exhausted) =
+        if let (Some((parts, omission)), is_exhausted) =
             mask.with_placeholder_limit(|mask| self.parts_json(mask, capacity))
         {
-            if has_more {
-                value["warning"] = format!("only the first {} parts are shown", parts.len()).into();
+            if let Some(omission) = omission {
+                value["warning"] = omission.into();
             } else if is_exhausted {
                 value["warning"] = too_many_credentials();
             }
@@ -144,8 +166,12 @@ impl<'a> DecodedBody<'a> {
     }
 
     /// Describes up to [`PARTS_MAX`] parts in `capacity` bytes of JSON, if the format has parts.
-    /// The flag is true if the body has more parts.
-    fn parts_json(&self, mask: &mut Mask, mut capacity: usize) -> Option<(Vec<Value>, bool)> {
+    /// The text says which parts are missing.
+    fn parts_json(
+        &self,
+        mask: &mut Mask,
+        mut capacity: usize,
+    ) -> Option<(Vec<Value>, Option<String>)> {
         let bytes = &*self.bytes;
         let parts: Box<dyn Iterator<Item = Value>> = match self.format {
             Format::Json | Format::Text | Format::Binary => return None,
@@ -167,27 +193,77 @@ impl<'a> DecodedBody<'a> {
                     value
                 }))
             }
-            Format::Grpc { encoding } => {
-                let encoding = may_decompress(bytes, self.body.bytes.len()).then_some(encoding);
-                Box::new(
-                    parts::grpc_messages(bytes, encoding)
-                        .map(|message| message_json(&message, mask)),
-                )
+            Format::Grpc { .. } | Format::WebSocket => {
+                return Some(self.messages_json(mask, capacity));
             }
-            Format::WebSocket => Box::new(
-                parts::websocket_messages(bytes).map(|message| message_json(&message, mask)),
-            ),
         };
         let mut shown = Vec::new();
         for part in parts {
             let len = serialized_len(&part);
             if len > capacity || shown.len() == PARTS_MAX {
-                return Some((shown, true));
+                let omission = format!("only the first {} parts are shown", shown.len());
+                return Some((shown, Some(omission)));
             }
             capacity -= len;
             shown.push(part);
         }
-        Some((shown, false))
+        Some((shown, None))
+    }
+
+    /// Like [`Self::parts_json`], but keeps the newest messages.
+    fn messages_json(&self, mask: &mut Mask, capacity: usize) -> (Vec<Value>, Option<String>) {
+        let mut omitted = self.discarded.messages;
+        // Describing a message costs much more than splitting it off.
+        let mut newest = VecDeque::new();
+        let mut len = 0;
+        for message in self.messages() {
+            len += message.bytes.len();
+            newest.push_back(message);
+            while (newest.len() > PARTS_MAX || len > capacity / 2)
+                && let Some(oldest) = newest.pop_front()
+            {
+                len -= oldest.bytes.len();
+                omitted += 1;
+            }
+        }
+        let mut shown = VecDeque::new();
+        let mut len = 0;
+        for message in newest {
+            let mut value = message_json(&message, mask);
+            let time = self.discarded.arrival_time(self.body, message.end);
+            value["time_us"] = time.map(|time| micros_since(self.started_at, time)).into();
+            len += serialized_len(&value);
+            shown.push_back(value);
+            while len > capacity
+                && let Some(oldest) = shown.pop_front()
+            {
+                len -= serialized_len(&oldest);
+                omitted += 1;
+            }
+        }
+        (shown.into(), (omitted > 0).then(|| format!("the oldest {omitted} messages are omitted")))
+    }
+
+    /// Iterates over the messages of a gRPC or WebSocket body.
+    fn messages(&self) -> Box<dyn Iterator<Item = Message> + '_> {
+        let bytes = &*self.bytes;
+        if let Format::Grpc { encoding } = self.format {
+            let encoding = may_decompress(bytes, self.body.bytes.len()).then_some(encoding);
+            Box::new(parts::grpc_messages(bytes, encoding))
+        } else {
+            Box::new(parts::websocket_messages(bytes, &self.discarded.window))
+        }
+    }
+
+    /// Returns whether `test` accepts a part whose content differs from its bytes in the body.
+    pub(super) fn any_decoded_part(&self, test: impl Fn(&[u8]) -> bool) -> bool {
+        match self.format {
+            Format::Form => test(&form_decode(&self.bytes)),
+            Format::Grpc { .. } | Format::WebSocket => {
+                self.messages().any(|message| test(&message.bytes))
+            }
+            Format::Json | Format::Text | Format::Binary | Format::Multipart { .. } => false,
+        }
     }
 }
 
@@ -254,10 +330,20 @@ fn too_many_credentials() -> Value {
     format!("after {PLACEHOLDERS_MAX} credentials, the rest is masked as a whole").into()
 }
 
-fn message_json(Message { kind, bytes }: &Message, mask: &mut Mask) -> Value {
-    let content =
-        if looks_like_text(bytes) { Cow::Owned(mask.mask_text(bytes)) } else { Cow::from(bytes) };
-    part_json(kind.as_bytes(), bytes.len(), &content)
+fn message_json(Message { kind, bytes, .. }: &Message, mask: &mut Mask) -> Value {
+    // A close frame starts with a status code (RFC 6455, section 5.5.1).
+    let close = bytes.split_first_chunk().filter(|_| *kind == "close");
+    let content = close.map_or(&bytes[..], |(_, reason)| reason);
+    let content = if looks_like_text(content) {
+        Cow::Owned(mask.mask_text(content))
+    } else {
+        Cow::from(content)
+    };
+    let mut value = part_json(kind.as_bytes(), bytes.len(), &content);
+    if let Some((code, _)) = close {
+        value["close_code"] = u16::from_be_bytes(*code).into();
+    }
+    value
 }
 
 /// Describes a part whose content had `size` bytes before it was masked.

@@ -6,6 +6,7 @@ use super::powershell::{CurlOption, powershell_command};
 use super::store::Entry;
 use data_encoding::BASE64;
 use pico_core::internal::agent::unix_socket_path;
+use pico_core::internal::capture::{MASKED_VALUE, Start};
 use pico_io::sys::shell::Shell;
 use std::fmt::Write as _;
 
@@ -47,6 +48,31 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<St
         Shell::Posix => format_for_posix(&options, &url, &headers, body),
         Shell::PowerShell => format_for_powershell(options, url, headers, body),
     })
+}
+
+/// Returns why the command does not repeat the request as it is, and what the user can do.
+pub(super) fn warnings(entry: &Entry, has_masks: bool) -> Vec<String> {
+    let start = &entry.start;
+    let mut warnings = Vec::new();
+    if has_masks {
+        warnings.push("the command has placeholders for secrets; reveal the secrets first".into());
+    }
+    for (name, _) in start.head.fields.iter().filter(|(_, value)| *value == MASKED_VALUE.as_bytes())
+    {
+        let name = name.escape_ascii();
+        warnings.push(format!("a header rule sets {name}; replace {MASKED_VALUE} with its value"));
+    }
+    if entry.progress.request.trailers.is_some() {
+        warnings.push("curl cannot send the request's trailers; use Replay instead".into());
+    }
+    if start.origin.is_none() {
+        let url =
+            if start.public_url.is_none() { ", whose URL you must set in PICO_URL," } else { "" };
+        warnings.push(format!(
+            "the command goes through the server{url} and needs the endpoint's credentials, if any"
+        ));
+    }
+    warnings
 }
 
 /// A complete URL, or only its path if the origin is unknown.
@@ -109,7 +135,9 @@ fn request_options_and_url(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<Cu
         options.push(("--request-target", Some(target.into())));
     }
     // The client chooses `Host`, so that header must not determine where the command connects.
-    let origin = entry.start.origin.as_ref().or(entry.start.public_url.as_ref());
+    let renamed = add_tls_options(&entry.start, &mut options);
+    let origin =
+        renamed.as_ref().or(entry.start.origin.as_ref()).or(entry.start.public_url.as_ref());
     let url = [origin.map_or("", |origin| origin.trim_end_matches('/')).as_bytes(), path].concat();
     let flags = [
         ("--globoff", url.iter().any(|byte| b"[]{}".contains(byte))),
@@ -121,6 +149,26 @@ fn request_options_and_url(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<Cu
     options.extend(socket.map(|path| ("--unix-socket", Some(path.into()))));
     options.extend(flags.iter().filter(|(_, is_needed)| *is_needed).map(|(flag, _)| (*flag, None)));
     (options, if origin.is_some() { Url::Complete(url) } else { Url::Path(url) })
+}
+
+/// Adds the options with which curl connects as the agent does. Returns the origin for the URL, if
+/// the certificate has another name than the service's host.
+fn add_tls_options(start: &Start, options: &mut Vec<CurlOption>) -> Option<String> {
+    let tls = start.tls.as_deref()?;
+    if tls.is_insecure {
+        options.push(("-k", None));
+    }
+    // In `--cert`, a colon would start a password.
+    let cert = tls.cert.as_ref().map(|path| path.replace('\\', r"\\").replace(':', r"\:"));
+    for (name, path) in [("--cacert", &tls.root_cas), ("--cert", &cert), ("--key", &tls.key)] {
+        options.extend(path.as_deref().map(|path| (name, Some(path.into()))));
+    }
+    let name = tls.server_name.as_ref()?;
+    let authority = start.origin.as_ref()?.strip_prefix("https://")?;
+    let has_port = authority.contains(':') && !authority.ends_with(']');
+    let port = if has_port { "" } else { ":443" };
+    options.push(("--connect-to", Some(format!("::{authority}{port}").into_bytes())));
+    Some(if name.contains(':') { format!("https://[{name}]") } else { format!("https://{name}") })
 }
 
 /// Quotes one word. Control characters are written as escapes, because a terminal would interpret

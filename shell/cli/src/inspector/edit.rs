@@ -5,10 +5,13 @@ use super::mask::Mask;
 use super::reply::Error;
 use super::store::Entry;
 use data_encoding::BASE64;
+use flate2::Compression;
+use flate2::read::{GzEncoder, ZlibEncoder};
 use http::Method;
-use pico_core::head::{Fields, RequestHead, valid_name, valid_target, valid_value};
+use pico_core::head::{Fields, RequestHead, elements, valid_name, valid_target, valid_value};
 use pico_core::internal::capture::{Replay, ReplayIds};
 use serde::Deserialize;
+use std::io::Read as _;
 
 /// The parts of a request to replace. Placeholders in them stand for the original credentials.
 #[derive(Default, Deserialize)]
@@ -19,6 +22,9 @@ struct Edits {
     headers: Option<Vec<(String, String)>>,
     body: Option<String>,
     body_base64: Option<String>,
+    /// Whether `body` gets the encoding that the headers name, instead of losing that header.
+    #[serde(default)]
+    compress: bool,
 }
 
 /// Returns the replay of `entry` with `edits`, which is empty or a JSON object.
@@ -42,13 +48,20 @@ pub(super) fn build_replay(
     let captured = &entry.progress.request;
     let method = edits.method.as_deref().map_or(Ok(original.method.clone()), edited_method)?;
     let target = edits.target.as_deref().map(|text| edited_target(text, &mask)).transpose()?;
-    let fields = edits.headers.as_deref().map(|list| edited_headers(list, &mask)).transpose()?;
-    let mut fields = fields.unwrap_or_else(|| original.fields.clone());
-    let body = edited_body(&edits, &mask, body_max)?.unwrap_or_else(|| captured.bytes.clone());
+    let mut fields = match &edits.headers {
+        Some(list) => edited_headers(list, &original.fields, &mask)?,
+        None => original.fields.clone(),
+    };
+    let mut body = edited_body(&edits, &mask, body_max)?.unwrap_or_else(|| captured.bytes.clone());
+    if edits.body.is_some() && edits.compress {
+        body = compress(body, &fields)?;
+    }
     let had_length = fields.get("content-length").is_some();
     let is_gone = |name: &[u8]| {
         name.eq_ignore_ascii_case(b"content-length") && captured.trailers.is_some()
-            || name.eq_ignore_ascii_case(b"content-encoding") && edits.body.is_some()
+            || name.eq_ignore_ascii_case(b"content-encoding")
+                && edits.body.is_some()
+                && !edits.compress
     };
     fields.retain(|name, _| !is_gone(name));
     // HTTP/2 needs no length, and HTTP/1 can send trailers only without one.
@@ -83,7 +96,14 @@ fn edited_target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
     })
 }
 
-fn edited_headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Error> {
+fn edited_headers(
+    list: &[(String, String)],
+    original: &Fields,
+    mask: &Mask,
+) -> Result<Fields, Error> {
+    // The API replaces invalid UTF-8, so an unchanged value can differ from its text.
+    let inexact = original.iter().filter(|(_, value)| str::from_utf8(value).is_err());
+    let mut inexact: Vec<_> = inexact.collect();
     let mut fields = Fields::new();
     let mut capacity = HEAD_MAX;
     for (name, value) in list {
@@ -92,6 +112,14 @@ fn edited_headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Erro
             return Err(wrong("is not a valid header name"));
         }
         let value = mask.unmask(value.as_bytes().trim_ascii(), capacity);
+        let value = value.map(|value| {
+            let is_same = |(other, bytes): &(&[u8], &[u8])| {
+                *other == name.as_bytes()
+                    && json::to_string_lossy(bytes) == json::to_string_lossy(&value)
+            };
+            let position = inexact.iter().position(is_same);
+            position.map_or(value, |at| inexact.remove(at).1.to_vec())
+        });
         let value = value.filter(|value| name.len() + value.len() < capacity);
         let value = value.ok_or_else(|| wrong("makes the headers too large"))?;
         if !valid_value(&value) {
@@ -117,5 +145,25 @@ fn edited_body(edits: &Edits, mask: &Mask, limit: usize) -> Result<Option<Vec<u8
     body.map(Some).ok_or_else(|| Error::bad_request("the body exceeds inspector.limit.body"))
 }
 
+/// Applies the content encodings that `fields` name.
+fn compress(mut body: Vec<u8>, fields: &Fields) -> Result<Vec<u8>, Error> {
+    for encoding in fields.all("content-encoding").flat_map(elements) {
+        let mut output = Vec::new();
+        let result = match &*encoding.to_ascii_lowercase() {
+            b"identity" => continue,
+            b"gzip" | b"x-gzip" => {
+                GzEncoder::new(&*body, Compression::default()).read_to_end(&mut output)
+            }
+            b"deflate" => ZlibEncoder::new(&*body, Compression::default()).read_to_end(&mut output),
+            _ => return Err(Error::bad_request(UNSUPPORTED_ENCODING)),
+        };
+        result.expect("compressing in memory cannot fail");
+        body = output;
+    }
+    Ok(body)
+}
+
+const UNSUPPORTED_ENCODING: &str = "an edited body can be compressed only with gzip or deflate; \
+    name one of those in Content-Encoding, or remove that header";
 /// The maximum size of an edited target, and of all edited headers.
 const HEAD_MAX: usize = 256 * 1024;

@@ -1,9 +1,9 @@
 //! The query parameters that select requests for a list.
 
 use super::reply::Error;
-use super::route::{form_decode, parse_bool, unknown_parameter};
+use super::route::{parse_bool, unknown_parameter};
+use super::search::Search;
 use super::store::Entry;
-use pico_core::head::Fields;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(super) struct Filter {
     path: Option<String>,
     status: Option<Status>,
     min_duration: Option<Duration>,
-    search_text: Option<String>,
+    pub(super) search: Option<Search>,
 }
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Filter {
                     filter.status = Some(Status::parse(&value).ok_or_else(|| wrong(expected))?);
                 }
                 "min_ms" => filter.min_duration = Some(Duration::from_millis(number()?)),
-                "q" => filter.search_text = Some(value),
+                "q" => filter.search = Some(Search::new(value)),
                 _ => return Err(unknown_parameter(&name)),
             }
         }
@@ -75,7 +75,7 @@ impl Filter {
             && self
                 .min_duration
                 .is_none_or(|min| end.is_some_and(|end| end.time - start.time >= min))
-            && self.search_text.as_ref().is_none_or(|text| entry_contains(entry, text.as_bytes()))
+            && self.search.as_ref().is_none_or(|search| search.matches(entry))
     }
 }
 
@@ -101,23 +101,4 @@ impl Status {
             Self::InFlight => entry.progress.end.is_none(),
         }
     }
-}
-
-/// Returns `true` if `text` occurs in the target, a header or a body, ignoring ASCII case.
-fn entry_contains(entry: &Entry, text: &[u8]) -> bool {
-    let has = |bytes: &[u8]| contains(bytes, text);
-    let in_fields = |fields: &Fields| fields.iter().any(|(name, value)| has(name) || has(value));
-    let head = &entry.start.head;
-    has(head.target())
-        || has(&form_decode(head.target()))
-        || in_fields(&head.fields)
-        || entry.response().is_some_and(|head| in_fields(&head.fields))
-        || has(&entry.progress.request.bytes)
-        || has(&entry.progress.response.bytes)
-}
-
-fn contains(bytes: &[u8], text: &[u8]) -> bool {
-    let Some(first) = text.first() else { return true };
-    let matches = |part: &[u8]| part[0] | 0x20 == first | 0x20 && part.eq_ignore_ascii_case(text);
-    bytes.windows(text.len()).any(matches)
 }

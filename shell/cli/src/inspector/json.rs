@@ -28,9 +28,11 @@ pub(super) fn list_requests(store: &Store, filter: &Filter, started_ms: u64) -> 
     json!({
         "requests": requests,
         "more": matching.next().is_some(),
+        "search_complete": filter.search.as_ref().map(|search| !search.is_exhausted()),
         "total": store.newest_first().len(),
         "bytes": store.memory_usage(),
         "missed": store.uncaptured_count(),
+        "discarded": store.discarded_count(),
         "version": store.version(),
         "started_ms": started_ms,
     })
@@ -40,6 +42,7 @@ pub(super) fn list_requests(store: &Store, filter: &Filter, started_ms: u64) -> 
 pub(super) fn detail(entry: &Entry, reveal: bool) -> Value {
     let mut mask = Mask::new(reveal);
     let mut value = detail_without_response(entry, &mut mask);
+    value["curl_warnings"] = curl::warnings(entry, mask.len() > 0).into();
     value["response"] = Value::from(entry.response().map(|head| {
         let body = &entry.progress.response;
         json!({
@@ -72,7 +75,7 @@ pub(super) fn detail_without_response(entry: &Entry, mask: &mut Mask) -> Value {
 
 fn summary(entry: &Entry, mask: &mut Mask) -> Value {
     let Entry { start, progress, .. } = entry;
-    let micros = |at: Instant| u64::try_from(at.since(start.time).as_micros()).unwrap_or(u64::MAX);
+    let micros = |at: Instant| micros_since(start.time, at);
     let error = progress.end.as_ref().and_then(|end| {
         let reason = end.reason?;
         let needs_login = reason == pico_core::Reason::Unauthenticated;
@@ -115,6 +118,10 @@ fn header_pairs(fields: Option<&Fields>, mask: &mut Mask) -> Value {
         json!([to_string_lossy(name), to_string_lossy(&mask.mask_header(name, value))])
     })
     .collect()
+}
+
+pub(super) fn micros_since(start: Instant, time: Instant) -> u64 {
+    u64::try_from(time.since(start).as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Converts bytes to a string, replacing invalid UTF-8.

@@ -13,8 +13,10 @@ mod parts;
 mod powershell;
 mod reply;
 mod route;
+mod search;
 mod server;
 mod store;
+mod stream;
 
 use data_encoding::HEXLOWER;
 use pico_core::agent::ListenerOptions;

@@ -18,6 +18,18 @@ pub(super) struct MultipartSection<'a> {
 pub(super) struct Message {
     pub(super) kind: &'static str,
     pub(super) bytes: Vec<u8>,
+    /// The position in the body at which the message ends.
+    pub(super) end: usize,
+    /// Whether parsing can start at `end`, which is not within a fragmented message.
+    pub(super) is_boundary: bool,
+    /// Whether later WebSocket messages can refer to `bytes`.
+    pub(super) is_inflated: bool,
+}
+
+impl Message {
+    const fn new(kind: &'static str, bytes: Vec<u8>, end: usize) -> Self {
+        Self { kind, bytes, end, is_boundary: true, is_inflated: false }
+    }
 }
 
 /// Iterates over the sections of a multipart body (RFC 2046, section 5.1.1).
@@ -70,54 +82,83 @@ pub(super) fn grpc_messages(
     mut body: &[u8],
     mut encoding: Option<&[u8]>,
 ) -> impl Iterator<Item = Message> {
-    let mut budget = DECOMPRESSED_MAX;
+    let body_len = body.len();
+    let mut budget = decompression_budget(body);
     std::iter::from_fn(move || {
         let ([flags, len @ ..], rest) = body.split_first_chunk::<5>()?;
         let bytes;
         (bytes, body) = split_at_most(rest, u32::from_be_bytes(*len).into());
+        let end = body_len - body.len();
         // gRPC-Web sends the trailers as a message.
         let kind = if flags & 0x80 == 0 { "message" } else { "trailers" };
         if flags & 1 == 0 {
-            return Some(Message { kind, bytes: bytes.to_vec() });
+            return Some(Message::new(kind, bytes.to_vec(), end));
         }
         let mut plain = Vec::new();
-        if encoding.is_some_and(|name| decompress(name, bytes, &mut plain, budget).is_ok()) {
+        let limit = budget.min(DECOMPRESSED_MAX);
+        if encoding.is_some_and(|name| decompress(name, bytes, &mut plain, limit).is_ok()) {
             budget -= plain.len();
-            return Some(Message { kind, bytes: plain });
+            return Some(Message::new(kind, plain, end));
         }
         // A decoder can fill a window of several MiB before it fails, so only one may fail.
         encoding = None;
-        Some(Message { kind: "compressed", bytes: bytes.to_vec() })
+        Some(Message::new("compressed", bytes.to_vec(), end))
     })
 }
 
 /// Iterates over the messages in one direction of a WebSocket (RFC 6455, section 5.2), and
-/// decompresses those that use `permessage-deflate` (RFC 7692).
-pub(super) fn websocket_messages(mut stream: &[u8]) -> impl Iterator<Item = Message> {
-    let mut inflater = Decompress::new(false);
-    let mut budget = DECOMPRESSED_MAX;
+/// decompresses those that use `permessage-deflate` (RFC 7692). `window` is the end of the
+/// decompressed messages before `stream`.
+pub(super) fn websocket_messages<'a>(
+    mut stream: &'a [u8],
+    window: &[u8],
+) -> impl Iterator<Item = Message> + use<'a> {
+    let stream_len = stream.len();
+    let mut inflater = inflater_after(window);
+    let mut budget = decompression_budget(stream);
     // The first byte of the first frame of a fragmented message, and its payload so far.
     let mut partial: Option<(u8, Vec<u8>)> = None;
     std::iter::from_fn(move || {
-        while let Some((flags, payload)) = next_frame(&mut stream) {
+        let mut is_boundary = false;
+        while !is_boundary && let Some((flags, payload)) = next_frame(&mut stream) {
             if flags & CONTROL_FRAME_BIT != 0 {
-                return Some(Message { kind: opcode_name(flags), bytes: payload });
+                let message = Message::new(opcode_name(flags), payload, stream_len - stream.len());
+                return Some(Message { is_boundary: partial.is_none(), ..message });
             }
             partial.get_or_insert((flags, Vec::new())).1.extend(payload);
-            if flags & FIN_BIT != 0 {
-                break;
+            is_boundary = flags & FIN_BIT != 0;
+        }
+        let (flags, bytes) = partial.take()?;
+        let mut message = Message::new(opcode_name(flags), bytes, stream_len - stream.len());
+        message.is_boundary = is_boundary;
+        if flags & COMPRESSED_BIT != 0 {
+            message.bytes.extend([0, 0, 0xff, 0xff]);
+            if let Some(bytes) = inflate(&mut inflater, &message.bytes, &mut budget) {
+                message.bytes = bytes;
+                message.is_inflated = true;
+            } else {
+                message.kind = "compressed";
             }
         }
-        let (flags, mut bytes) = partial.take()?;
-        if flags & COMPRESSED_BIT == 0 {
-            return Some(Message { kind: opcode_name(flags), bytes });
-        }
-        bytes.extend([0, 0, 0xff, 0xff]);
-        Some(match inflate(&mut inflater, &bytes, &mut budget) {
-            Some(bytes) => Message { kind: opcode_name(flags), bytes },
-            None => Message { kind: "compressed", bytes },
-        })
+        Some(message)
     })
+}
+
+/// Returns how many bytes all messages of a body may decompress to. Similar JSON messages shrink
+/// about tenfold, and the newest ones must still be readable.
+fn decompression_budget(body: &[u8]) -> usize {
+    DECOMPRESSED_MAX.max(body.len().saturating_mul(32))
+}
+
+/// Returns a decompressor that has already produced `window`.
+fn inflater_after(window: &[u8]) -> Decompress {
+    let mut inflater = Decompress::new(false);
+    if let Ok(len @ 1..) = u16::try_from(window.len()) {
+        let stored_block = [&[0][..], &len.to_le_bytes(), &(!len).to_le_bytes(), window].concat();
+        let mut budget = window.len();
+        inflate(&mut inflater, &stored_block, &mut budget);
+    }
+    inflater
 }
 
 /// Removes a frame from `stream`, and returns its first byte and its unmasked payload.
@@ -146,7 +187,9 @@ fn inflate(inflater: &mut Decompress, mut input: &[u8], budget: &mut usize) -> O
         let consumed = inflater.total_in() - before;
         input = split_at_most(input, consumed).1;
         *budget = budget.checked_sub(piece.len())?;
-        if piece.is_empty() && consumed == 0 {
+        if output.len() > DECOMPRESSED_MAX {
+            return None;
+        } else if piece.is_empty() && consumed == 0 {
             return Some(output);
         }
         output.extend(piece);

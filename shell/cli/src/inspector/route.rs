@@ -2,6 +2,7 @@
 
 use super::filter::Filter;
 use super::reply::Error;
+use super::store::Selection;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::StatusCode;
 use percent_encoding::percent_decode;
@@ -24,8 +25,7 @@ pub(super) enum Route {
         reveal: bool,
         wait: bool,
     },
-    /// Deletes one request, or all of them.
-    Delete(Option<u64>),
+    Delete(Selection),
 }
 
 /// What the inspector expects of a caller.
@@ -71,13 +71,16 @@ pub(super) fn route(head: &RequestHead, expected: &Expected<'_>) -> Result<Route
         ("GET" | "HEAD", [""]) => {
             Filter::parse(Parameters::from_form(query).into_pairs()).map(Route::List)
         }
-        ("DELETE", [""]) => parse_query_flags(query, []).map(|[]| Route::Delete(None)),
+        ("DELETE", [""]) => {
+            let [keeps_open] = parse_query_flags(query, [("keep_open", false)])?;
+            Ok(Route::Delete(if keeps_open { Selection::Ended } else { Selection::All }))
+        }
         ("GET" | "HEAD", ["", text]) => {
             let [reveal] = parse_query_flags(query, [("reveal", false)])?;
             Ok(Route::Show { id: id(text)?, reveal })
         }
         ("DELETE", ["", text]) => {
-            parse_query_flags(query, []).and(id(text)).map(|id| Route::Delete(Some(id)))
+            parse_query_flags(query, []).and(id(text)).map(|id| Route::Delete(Selection::One(id)))
         }
         ("POST", ["", text, "replay"]) => {
             let [reveal, wait] = parse_query_flags(query, [("reveal", false), ("wait", true)])?;
@@ -166,11 +169,12 @@ const KEY_MESSAGE: &str =
 const CROSS_SITE_MESSAGE: &str = "the inspector does not accept requests from other sites";
 
 /// The path, content type and parts of each file of the page.
-const STATIC_FILES: [(&str, &str, &[&str]); 7] = [
+const STATIC_FILES: [(&str, &str, &[&str]); 8] = [
     ("/", "text/html; charset=utf-8", &[include_str!("page/index.html")]),
     ("/icon.svg", "image/svg+xml", &[include_str!("page/icon.svg")]),
     ("/app.js", "text/javascript; charset=utf-8", &[include_str!("page/app.js")]),
     ("/dom.js", "text/javascript; charset=utf-8", &[DOM_SCRIPT]),
+    ("/editor.js", "text/javascript; charset=utf-8", &[include_str!("page/editor.js")]),
     ("/format.js", "text/javascript; charset=utf-8", &[FORMAT_SCRIPT]),
     ("/view.js", "text/javascript; charset=utf-8", &[include_str!("page/view.js")]),
     ("/style.css", "text/css; charset=utf-8", &[BASE_STYLE, include_str!("page/style.css")]),

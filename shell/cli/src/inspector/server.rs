@@ -3,7 +3,7 @@
 use super::filter::Filter;
 use super::reply::{Error, Reply};
 use super::route::{Expected, Route, route};
-use super::store::{Entry, Store};
+use super::store::{Entry, Selection, Store};
 use super::{edit, json};
 use http::{Method, StatusCode};
 use pico_core::Instant;
@@ -165,7 +165,7 @@ impl Server {
                 Ok(id) => return self.defer_reply(conn, State::Replaying { id, reveal, wait }),
                 Err(error) => Err(error),
             },
-            Route::Delete(id) => self.delete(id),
+            Route::Delete(selection) => self.delete(selection),
         };
         self.respond(conn, reply.unwrap_or_else(Reply::from));
     }
@@ -179,9 +179,11 @@ impl Server {
         self.store.get(id).ok_or_else(|| Error::not_found(why()))
     }
 
-    fn delete(&mut self, id: Option<u64>) -> Result<Reply, Error> {
-        id.map(|id| self.entry(id)).transpose()?;
-        self.store.delete(id);
+    fn delete(&mut self, selection: Selection) -> Result<Reply, Error> {
+        if let Selection::One(id) = selection {
+            self.entry(id)?;
+        }
+        self.store.delete(selection);
         self.schedule_reply_check(Duration::ZERO);
         Ok(Reply::new(StatusCode::NO_CONTENT, "", &[]))
     }

@@ -1,10 +1,11 @@
 //! The captured requests, of which the oldest are discarded to stay within a number of bytes.
 
+use super::stream::Discarded;
 use http::StatusCode;
 use pico_core::Instant;
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::id::WorkerId;
-use pico_core::internal::capture::{Batch, Progress, Start, Update};
+use pico_core::internal::capture::{Batch, Progress, Start, StreamKind, Update};
 use std::collections::BTreeMap;
 
 /// The captured requests of all workers.
@@ -22,6 +23,15 @@ pub(super) struct Store {
     /// The version of the latest deletion.
     last_deletion_version: u64,
     uncaptured_count: u64,
+    discarded_count: u64,
+}
+
+/// The requests that a deletion removes.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Selection {
+    One(u64),
+    Ended,
+    All,
 }
 
 /// A captured request.
@@ -36,6 +46,8 @@ pub(super) struct Entry {
     call_number: u64,
     pub(super) start: Start,
     pub(super) progress: Progress,
+    pub(super) discarded_request: Discarded,
+    pub(super) discarded_response: Discarded,
 }
 
 impl Store {
@@ -66,6 +78,8 @@ impl Store {
                     call_number: number,
                     start,
                     progress,
+                    discarded_request: Discarded::default(),
+                    discarded_response: Discarded::default(),
                 };
                 self.memory_usage += entry.memory_usage();
                 self.entries.insert(id, Box::new(entry));
@@ -75,16 +89,17 @@ impl Store {
             let id = self.in_flight_ids.get(&(worker, number));
             let Some(entry) = id.and_then(|id| self.entries.get_mut(id)) else { continue };
             self.memory_usage -= entry.memory_usage();
-            entry.progress.merge(progress, self.body_bytes_max);
+            entry.update(progress, self.body_bytes_max);
             entry.version = self.version;
             self.memory_usage += entry.memory_usage();
             if entry.progress.end.is_some() {
                 self.in_flight_ids.remove(&(worker, number));
             }
             while self.memory_usage > self.memory_max
-                && let Some(oldest) = self.entries.keys().next().copied()
+                && let Some(oldest) = self.next_to_discard()
             {
                 self.remove(oldest);
+                self.discarded_count += 1;
             }
         }
     }
@@ -95,17 +110,19 @@ impl Store {
         self.last_id
     }
 
-    /// Deletes one request, or all of them.
-    pub(super) fn delete(&mut self, id: Option<u64>) {
+    pub(super) fn delete(&mut self, selection: Selection) {
         self.version += 1;
         self.last_deletion_version = self.version;
-        if let Some(id) = id {
-            return self.remove(id);
-        }
-        self.entries = BTreeMap::new();
-        self.in_flight_ids = BTreeMap::new();
-        self.memory_usage = 0;
+        let keeps_open = match selection {
+            Selection::One(id) => return self.remove(id),
+            Selection::Ended => true,
+            Selection::All => false,
+        };
+        self.entries.retain(|_, entry| keeps_open && entry.progress.end.is_none());
+        self.in_flight_ids.retain(|_, _| keeps_open);
+        self.memory_usage = self.entries.values().map(|entry| entry.memory_usage()).sum();
         self.uncaptured_count = 0;
+        self.discarded_count = 0;
     }
 
     pub(super) fn get(&self, id: u64) -> Option<&Entry> {
@@ -130,9 +147,21 @@ impl Store {
         self.uncaptured_count
     }
 
+    /// Returns the number of requests that were discarded to free memory.
+    pub(super) const fn discarded_count(&self) -> u64 {
+        self.discarded_count
+    }
+
     /// Returns the memory that the requests use, in bytes.
     pub(super) const fn memory_usage(&self) -> usize {
         self.memory_usage
+    }
+
+    /// Returns the oldest request, but spares a few open streams, which would never reappear.
+    fn next_to_discard(&self) -> Option<u64> {
+        let mut oldest = self.entries.values().take(SPARED_STREAMS_MAX + 1);
+        let ended = oldest.find(|entry| entry.progress.end.is_some());
+        ended.or(self.entries.values().next()).map(|entry| entry.id)
     }
 
     fn remove(&mut self, id: u64) {
@@ -144,6 +173,18 @@ impl Store {
 }
 
 impl Entry {
+    fn update(&mut self, progress: Progress, body_bytes: usize) {
+        self.progress.merge(progress, body_bytes);
+        if let Some(kind) = self.stream_kind() {
+            self.discarded_request.trim(&mut self.progress.request, kind, body_bytes);
+            self.discarded_response.trim(&mut self.progress.response, kind, body_bytes);
+        }
+    }
+
+    pub(super) fn stream_kind(&self) -> Option<StreamKind> {
+        self.response().and_then(StreamKind::of)
+    }
+
     pub(super) fn response(&self) -> Option<&ResponseHead> {
         self.progress.response_head.as_ref().map(|(_, head)| head)
     }
@@ -172,15 +213,18 @@ impl Entry {
             Some("an upgrade request, such as a WebSocket handshake, cannot be replayed")
         } else if self.progress.request.truncated {
             Some("the request body is truncated; to capture more, raise inspector.limit.body")
-        } else if !self.is_request_complete() {
-            Some("the agent has not received the whole request body")
-        } else {
+        } else if self.is_request_complete() {
             None
+        } else if self.progress.end.is_none() {
+            Some("the request body is still arriving")
+        } else {
+            Some("the request ended before the client had sent its whole body; send it again")
         }
     }
 
     fn memory_usage(&self) -> usize {
-        ENTRY_OVERHEAD_BYTES + self.start.memory_usage() + self.progress.memory_usage()
+        let windows = self.discarded_request.window.len() + self.discarded_response.window.len();
+        ENTRY_OVERHEAD_BYTES + self.start.memory_usage() + self.progress.memory_usage() + windows
     }
 }
 
@@ -188,5 +232,7 @@ fn content_length(fields: &Fields) -> Option<u64> {
     str::from_utf8(fields.get("content-length")?).ok()?.parse().ok()
 }
 
+/// The number of requests in flight that stay while newer ones are discarded.
+const SPARED_STREAMS_MAX: usize = 8;
 /// The memory of an entry beyond its captured data, including its share of the maps.
 const ENTRY_OVERHEAD_BYTES: usize = size_of::<Entry>() + 128;

@@ -6,6 +6,7 @@ mod scan;
 use super::parts::find_bytes;
 use super::route::form_decode;
 use names::{is_secret_header, is_secret_parameter};
+use pico_core::internal::capture::MASKED_VALUE;
 use std::collections::BTreeMap;
 
 /// The credentials that have been masked in one captured request and its response.
@@ -50,6 +51,7 @@ impl Mask {
     /// Masks the value of a header or trailer. Cookie names and the authentication scheme remain.
     pub(super) fn mask_header(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
         match &*name.to_ascii_lowercase() {
+            _ if value == MASKED_VALUE.as_bytes() => value.to_vec(),
             b"cookie" => {
                 let cookies = value.split(|byte| *byte == b';');
                 cookies.map(|cookie| self.mask_cookie(cookie)).collect::<Vec<_>>().join(&b';')

@@ -1,6 +1,6 @@
 //! Recognizes the names of headers, parameters and fields that hold credentials.
 
-/// Returns `true` for names such as `password_confirmation`, `accessToken` or `X-Hub-Signature-256`,
+/// Returns `true` for names such as `password_confirmation`, `apiKeys` or `X-Hub-Signature-256`,
 /// but not for `author`, `token_type` or `max_tokens`.
 pub(super) fn is_secret(name: &[u8]) -> bool {
     let words = split_words(name);
@@ -8,11 +8,19 @@ pub(super) fn is_secret(name: &[u8]) -> bool {
     is_always_secret(&words)
         || SECRET_SUFFIXES.iter().any(|suffix| joined.ends_with(suffix))
         || words.last().is_some_and(|last| SECRET_LAST_WORDS.contains(&last.as_str()))
+        || is_plural(&words)
+}
+
+/// Returns `true` for a name such as `tokens`, under which a number is a count and no credential.
+pub(super) fn may_be_count(name: &[u8]) -> bool {
+    let words = split_words(name);
+    is_plural(&words) && !is_always_secret(&words)
 }
 
 /// Returns `true` if all values of a JSON object with this name are credentials.
 pub(super) fn is_secret_object(name: &[u8]) -> bool {
-    is_always_secret(&split_words(name))
+    let words = split_words(name);
+    is_always_secret(&words) || is_plural(&words)
 }
 
 /// Like [`is_secret`], for a query or form, where `key` and OAuth's `code` are also credentials.
@@ -25,6 +33,13 @@ pub(super) fn is_secret_header(name: &[u8]) -> bool {
     let name_is = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
     let is_key = split_words(name).last().is_some_and(|last| last == "key");
     (is_key || is_secret(name)) && !NON_SECRET_HEADERS.iter().any(name_is)
+}
+
+fn is_plural(words: &[String]) -> bool {
+    let is_suffix = |name: &str| SECRET_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+    words.last().is_some_and(|last| last.ends_with('s'))
+        && words.concat().strip_suffix('s').is_some_and(is_suffix)
+        && !words.iter().any(|word| QUOTA_WORDS.contains(&word.as_str()))
 }
 
 fn is_always_secret(words: &[String]) -> bool {
@@ -96,6 +111,9 @@ const SECRET_LAST_WORDS: [&str; 13] = [
     "auth", "bearer", "csrf", "otp", "pass", "pin", "pw", "pwd", "session", "sig", "ssn", "totp",
     "xsrf",
 ];
+
+/// Words that make a plural a quota, as in `X-RateLimit-Remaining-Tokens`.
+const QUOTA_WORDS: [&str; 4] = ["limit", "max", "ratelimit", "remaining"];
 
 /// Headers whose names suggest a credential, but that have none.
 const NON_SECRET_HEADERS: [&str; 4] = [

@@ -3,7 +3,7 @@
 //! The scanner does not parse the text, because a body can be truncated or can embed one format in
 //! another, such as JSON in an event stream or in a JSON string.
 
-use super::names::{is_secret, is_secret_object, is_secret_parameter};
+use super::names::{is_secret, is_secret_object, is_secret_parameter, may_be_count};
 use crate::inspector::parts::find_bytes;
 use pico_core::internal::invite::invite_offsets;
 use std::ops::Range;
@@ -20,11 +20,13 @@ struct Scanner<'a> {
     position: usize,
     /// The nesting depth within a JSON object or array whose values are all credentials.
     secret_nesting_depth: usize,
+    /// The quote of the strings in that object or array.
+    nested_quote: &'static [u8],
 }
 
 /// Iterates over the credentials in `text`, in order. They do not overlap and are not empty.
 pub(super) fn find_secrets(text: &[u8]) -> impl Iterator<Item = SecretSpan> {
-    let mut scanner = Scanner { text, position: 0, secret_nesting_depth: 0 };
+    let mut scanner = Scanner { text, position: 0, secret_nesting_depth: 0, nested_quote: b"\"" };
     std::iter::from_fn(move || {
         while scanner.position < text.len() {
             let found = if scanner.secret_nesting_depth > 0 {
@@ -77,13 +79,13 @@ impl Scanner<'_> {
             let token = self.take_while(|byte| is_word_byte(byte) || b"+/=~".contains(&byte));
             Some(string_span(token)).filter(|token| !self.is_ordinary_word(&token.range))
         } else {
-            self.scan_json_member(name)
+            self.scan_json_member(name, word.start)
         }
     }
 
     /// Continues after a word that may be the name of a JSON member.
-    fn scan_json_member(&mut self, name: &[u8]) -> Option<SecretSpan> {
-        let Some(quote) = self.consume_quote() else { return self.scan_argument(name) };
+    fn scan_json_member(&mut self, name: &[u8], name_start: usize) -> Option<SecretSpan> {
+        let Some(quote) = self.consume_quote() else { return self.scan_setting(name, name_start) };
         self.take_while(|byte| byte.is_ascii_whitespace());
         if !self.eat(b":") || !is_secret(name) {
             return None;
@@ -92,41 +94,97 @@ impl Scanner<'_> {
         if let Some(quote) = self.consume_quote() {
             return Some(string_span(self.scan_quoted(quote)));
         }
-        // Quotes for the placeholder of a number would break a string that contains JSON.
-        let is_plain = quote == b"\"";
-        if is_plain && (self.eat(b"[") || is_secret_object(name) && self.eat(b"{")) {
+        if self.eat(b"[") || is_secret_object(name) && self.eat(b"{") {
             self.secret_nesting_depth = 1;
+            self.nested_quote = quote;
             return None;
         }
-        Some(SecretSpan { range: self.scan_number(), is_number: is_plain })
+        Some(number_span(self.scan_number(), quote)).filter(|_| !may_be_count(name))
     }
 
-    /// Continues after an unquoted name, as in GraphQL or YAML, and returns its quoted value.
-    fn scan_argument(&mut self, name: &[u8]) -> Option<SecretSpan> {
+    /// Continues after an unquoted name, as in GraphQL, YAML or TOML, and returns its value.
+    fn scan_setting(&mut self, name: &[u8], name_start: usize) -> Option<SecretSpan> {
         let start = self.position;
-        if self.eat(b":") && is_secret(name) {
-            self.take_while(|byte| byte == b' ');
-            // In a JSON string that ends with `name:`, the quote does not start a value.
-            if let Some(quote) = self.consume_quote()
-                && self.text.get(self.position).is_some_and(|next| !b",:}]\r\n".contains(next))
+        if (self.eat(b":") || self.eat(b" =")) && is_secret(name) {
+            let spaces = self.take_while(|byte| byte == b' ' || byte == b'\t');
+            if let Some(quote) = self.consume_quote() {
+                // In a JSON string that ends with `name:`, the quote does not start a value.
+                if self.text.get(self.position).is_some_and(|next| !b",:}]\r\n".contains(next)) {
+                    return Some(string_span(self.scan_quoted(quote)));
+                }
+            } else if !spaces.is_empty()
+                || matches!(self.text.get(self.position), Some(b'\r' | b'\n'))
             {
-                return Some(string_span(self.scan_quoted(quote)));
+                let range = self.scan_unquoted(name_start);
+                let value = &self.text[range.clone()];
+                let is_count = may_be_count(name) && value.iter().all(u8::is_ascii_digit);
+                if !(is_count || matches!(value, b"" | b"null" | b"true" | b"false")) {
+                    return Some(string_span(range));
+                }
             }
         }
         self.position = start;
         None
     }
 
+    /// Consumes a value without quotes, whose end depends on what precedes its name. The result is
+    /// empty if the name is part of a sentence.
+    fn scan_unquoted(&mut self, name_start: usize) -> Range<usize> {
+        let start = self.position;
+        let before = &self.text[..name_start];
+        let indentation = before.iter().rev().take_while(|byte| b" \t-".contains(byte)).count();
+        match &before[..name_start - indentation] {
+            [] | [.., b'\n'] => self.skip_yaml_value(indentation),
+            [.., b'{' | b','] if self.eat(b"[") => {
+                self.take_while(|byte| byte != b']');
+                self.eat(b"]");
+            }
+            [.., b'{' | b','] => drop(self.take_while(|byte| !b",{}\"\\\r\n".contains(&byte))),
+            // The text is in a JSON string.
+            [.., b'"'] | [.., b'\\', b'n'] => {
+                self.take_while(|byte| !b"\"\\\r\n".contains(&byte));
+            }
+            _ => {}
+        }
+        let value = &self.text[start..self.position];
+        let start = start + (value.len() - value.trim_ascii_start().len());
+        start..start + value.trim_ascii().len()
+    }
+
+    /// Consumes the rest of a line, and the lines that belong to a name with this indentation.
+    fn skip_yaml_value(&mut self, indentation: usize) {
+        let first = self.take_while(|byte| byte != b'\n');
+        // The items of a list can have the same indentation as its name.
+        let may_be_list = self.text[first].trim_ascii().is_empty();
+        loop {
+            let end = self.position;
+            self.take_while(|byte| byte.is_ascii_whitespace());
+            let skipped = self.text[end..self.position].iter().rev();
+            let depth = skipped.take_while(|byte| **byte != b'\n').count();
+            let is_item = may_be_list && depth == indentation && self.eat(b"- ");
+            if self.position == self.text.len() || depth <= indentation && !is_item {
+                self.position = end;
+                return;
+            }
+            self.take_while(|byte| byte != b'\n');
+        }
+    }
+
     /// Consumes at least one byte within an object or array, and returns it if it starts a value.
     fn scan_nested_value(&mut self) -> Option<SecretSpan> {
-        if self.eat(b"\"") {
-            let range = self.scan_quoted(b"\"");
+        if let Some(quote) = self.consume_quote() {
+            if self.nested_quote == b"\\\"" && quote == b"\"" {
+                // The string that contains the JSON has ended.
+                self.secret_nesting_depth = 0;
+                return None;
+            }
+            let range = self.scan_quoted(quote);
             self.take_while(|byte| byte.is_ascii_whitespace());
             return (!self.eat(b":")).then(|| string_span(range));
         }
         match self.text[self.position] {
             b'-' | b'0'..=b'9' => {
-                return Some(SecretSpan { range: self.scan_number(), is_number: true });
+                return Some(number_span(self.scan_number(), self.nested_quote));
             }
             b'{' | b'[' => self.secret_nesting_depth += 1,
             b'}' | b']' => self.secret_nesting_depth -= 1,
@@ -248,6 +306,11 @@ fn is_word_byte(byte: u8) -> bool {
 
 const fn string_span(range: Range<usize>) -> SecretSpan {
     SecretSpan { range, is_number: false }
+}
+
+/// Quotes for the placeholder of a number would break a string that contains JSON.
+fn number_span(range: Range<usize>, quote: &[u8]) -> SecretSpan {
+    SecretSpan { range, is_number: quote == b"\"" }
 }
 
 /// The prefixes of the secret keys of GitHub, GitLab, Slack and Stripe.

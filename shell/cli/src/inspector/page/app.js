@@ -1,12 +1,14 @@
 // Keeps the list and the selected request up to date, and handles the user's actions.
 
 import { h } from "/dom.js";
-import { plural, sentence, bytes as size } from "/format.js";
-import { detailView, indentJson, rowView } from "/view.js";
+import { openEditor } from "/editor.js";
+import { count, plural, sentence, bytes as size } from "/format.js";
+import { detailView, rowView } from "/view.js";
 
 const $ = (selector) => document.querySelector(selector);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const PAGE = 200;
+const API_PAGE_MAX = 1000;
 // The page's path is the key, if its URL has one.
 const API = `${location.pathname.replace(/\/$/, "")}/api/requests`;
 
@@ -20,6 +22,7 @@ const state = {
   rows: new Map(),
   selected: null,
   shown: null,
+  isReplaying: false,
   // How the selected request is displayed.
   view: { tab: "request", reveal: false, raw: false, full: false },
   // Aborts the wait for changes, so that the list is loaded again.
@@ -30,8 +33,14 @@ const state = {
 async function api(path, options) {
   const { started } = state;
   const headers = started === null ? {} : { "x-pico-started-ms": started };
-  const response = await fetch(API + path, { ...options, headers });
-  const value = response.status === 204 ? null : await response.json();
+  let response;
+  let value;
+  try {
+    response = await fetch(API + path, { ...options, headers });
+    value = response.status === 204 ? null : await response.json();
+  } catch {
+    throw new Error("The agent is not running. Start it again to capture new requests.");
+  }
   // A new run also has a new key.
   const isOtherRun = ["restarted", "key_required"].includes(value?.code);
   if (isOtherRun && started !== null && started === state.started) forgetRun();
@@ -48,8 +57,7 @@ async function follow() {
     const { signal } = state.wake;
     try {
       const filters = [...new FormData($("#filters"))].filter(([, value]) => value);
-      const query = new URLSearchParams([...filters, ["limit", state.limit]]);
-      const list = await api(`?${query}`, { signal });
+      const list = await loadList(filters, signal);
       if (state.started === null) {
         state.started = list.started_ms;
         navigate();
@@ -72,6 +80,24 @@ async function follow() {
   }
 }
 
+async function loadList(filters, signal) {
+  const load = (limit, ...more) => {
+    const query = [...filters, ["limit", Math.min(limit, API_PAGE_MAX)], ...more];
+    return api(`?${new URLSearchParams(query)}`, { signal });
+  };
+  const list = await load(state.limit);
+  while (list.more && list.requests.length > 0 && list.requests.length < state.limit) {
+    const older = await load(state.limit - list.requests.length, [
+      "before",
+      list.requests.at(-1).id,
+    ]);
+    list.requests.push(...older.requests);
+    list.more = older.more;
+    list.search_complete &&= older.search_complete;
+  }
+  return list;
+}
+
 const reload = () => state.wake.abort();
 
 // Removes everything that belongs to the previous run of the agent.
@@ -79,7 +105,6 @@ function forgetRun() {
   state.started = null;
   state.rows.clear();
   $("#list").replaceChildren();
-  $("#editor").close();
   $("#restarted").hidden = false;
   deselect();
   reload();
@@ -95,7 +120,10 @@ function setStatus(text, tone) {
   $("#state").className = `badge ${tone}`;
 }
 
-function showList({ requests, total, bytes, missed, more }, isFiltered) {
+function showList(
+  { requests, total, bytes, missed, discarded, more, search_complete },
+  isFiltered,
+) {
   const select = $("[name=endpoint]");
   for (const { endpoint } of requests) {
     if (!state.endpoints.has(endpoint)) select.append(h("option", { value: endpoint }, endpoint));
@@ -128,11 +156,16 @@ function showList({ requests, total, bytes, missed, more }, isFiltered) {
     total > 0 && isFiltered
       ? "No request matches these filters."
       : "No requests yet. Send one to your endpoint, and it appears here.";
-  $("#more").hidden = !more || state.limit >= 1000;
-  const listed = requests.length < total ? `${requests.length} of ` : "";
-  const lost = missed ? ` · ${missed} not captured under load` : "";
-  $("#totals").textContent =
-    `${listed}${plural(total, "request")} · ${size(bytes)} in memory${lost}`;
+  $("#more").hidden = !more;
+  $("#unsearched").hidden = search_complete !== false;
+  const listed = requests.length < total ? `${count(requests.length)} of ` : "";
+  const totals = [
+    listed + plural(total, "request"),
+    `${size(bytes)} in memory`,
+    discarded && `${count(discarded)} older discarded`,
+    missed && `${count(missed)} not captured under load`,
+  ];
+  $("#totals").textContent = totals.filter(Boolean).join(" · ");
 }
 
 function markSelected() {
@@ -147,11 +180,9 @@ async function refreshSelected(list) {
     return select(list.requests[0].id);
   }
   if (state.selected === null) return;
+  // A request that is not listed may have been deleted.
   const listed = state.rows.get(state.selected);
-  const mayHaveChanged = listed
-    ? listed.version !== state.shown?.version
-    : state.shown?.took_us === null;
-  if (mayHaveChanged) await loadSelected();
+  if (!listed || listed.version !== state.shown?.version) await loadSelected();
 }
 
 const isWide = () => matchMedia("(width > 56rem)").matches;
@@ -179,18 +210,21 @@ async function loadSelected(scrollToTop) {
   } catch (error) {
     if (!isCurrent()) return;
     state.shown = null;
-    showMessage(error.code ? error.message : "The agent is not running.");
+    showMessage(error.message);
   }
 }
 
 function showMessage(text) {
+  if ($("#detail > .empty p")?.textContent === text) return;
   const back = h("a", { href: "#", class: "back" }, "← All requests");
   $("#detail").replaceChildren(h("div", { class: "empty" }, h("p", {}, text), back));
 }
 
 function showSelected(keepScroll) {
   const focused = $("#detail :focus")?.id;
-  const scrolled = $("#panel pre")?.scrollTop;
+  const box = $("#panel .box");
+  const scrolled = box?.scrollTop;
+  const wasAtEnd = !box || box.scrollHeight - scrolled - box.clientHeight < 20;
   const old = [...$("#detail").children];
   const parts = detailView(state.shown, state.view);
   // While a stream grows, keep the unchanged parts, so that their buttons remain clickable.
@@ -201,8 +235,11 @@ function showSelected(keepScroll) {
   } else {
     $("#detail").replaceChildren(...parts);
   }
-  if (keepScroll) $("#panel pre")?.scrollTo(0, scrolled);
-  if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+  // A stream shows its newest messages, unless the user has scrolled up.
+  const stream = $("#panel .box.stream");
+  if (stream && (wasAtEnd || !keepScroll)) stream.scrollTop = stream.scrollHeight;
+  else if (keepScroll) $("#panel .box")?.scrollTo(0, scrolled);
+  if (focused) (document.getElementById(focused) ?? $("#detail")).focus({ preventScroll: true });
 }
 
 function navigate() {
@@ -210,8 +247,14 @@ function navigate() {
   const hasId = state.started !== null && /^#\d+$/.test(location.hash);
   const id = hasId ? Number(location.hash.slice(1)) : null;
   if (hasId) $("#restarted").hidden = true;
+  $("#editor").close();
+  const previous = state.rows.get(state.selected)?.node;
+  const hadFocus = $("#detail").matches(":focus-within");
   document.body.classList.toggle("selected", id !== null);
   select(id);
+  // The focus must not stay in a part that is hidden or has been emptied.
+  if (id !== null && !isWide()) $("#detail").focus();
+  else if (id === null && hadFocus) (previous ?? $("#list a"))?.focus();
 }
 
 function toast(text) {
@@ -221,60 +264,24 @@ function toast(text) {
 }
 
 async function replay(id, edits) {
-  const body = edits && JSON.stringify(edits);
-  const request = await api(`/${id}/replay?wait=false`, { method: "POST", body });
-  state.view.tab = "response";
-  location.hash = request.id;
-  if (state.frozen) actions.freeze();
+  if (state.isReplaying) return;
+  state.isReplaying = true;
+  try {
+    const body = edits && JSON.stringify(edits);
+    const request = await api(`/${id}/replay?wait=false`, { method: "POST", body });
+    $("#editor").close();
+    state.view.tab = "response";
+    location.hash = request.id;
+    if (state.frozen) actions.freeze();
+  } finally {
+    state.isReplaying = false;
+  }
 }
 
 async function remove(path) {
   await api(path, { method: "DELETE" });
   deselect();
   reload();
-}
-
-// Opens the editor. Only changed fields are sent, so the others keep their exact bytes.
-function edit({ id, service, method, target, request: { headers, body } }) {
-  const form = $("#editor form");
-  const fields = form.elements;
-  fields.method.value = method;
-  fields.target.value = target;
-  fields.headers.value = headers.map(([name, value]) => `${name}: ${value}`).join("\n");
-  fields.body.value = !body.editable
-    ? ""
-    : body.format === "json"
-      ? indentJson(body.text)
-      : body.text;
-  fields.body.disabled = !body.editable;
-  fields.body.placeholder = body.editable ? "" : `This ${body.format} body is sent unchanged.`;
-  $("#editor-service").textContent = `The request goes directly to ${service}.`;
-  $("#editor-error").hidden = true;
-  const initial = new FormData(form);
-  form.onsubmit = async (event) => {
-    event.preventDefault();
-    const changed = [...new FormData(form)].filter(([name, value]) => value !== initial.get(name));
-    const edits = Object.fromEntries(changed);
-    try {
-      if ("headers" in edits) edits.headers = parseHeaders(edits.headers);
-      await replay(id, edits);
-      $("#editor").close();
-    } catch (error) {
-      Object.assign($("#editor-error"), { textContent: error.message, hidden: false });
-    }
-  };
-  $("#editor").showModal();
-}
-
-function parseHeaders(text) {
-  return text
-    .split("\n")
-    .filter((line) => line.trim())
-    .map((line) => {
-      const colon = line.indexOf(":");
-      if (colon < 0) throw new Error(`Expected "Name: value", not "${line}".`);
-      return [line.slice(0, colon).trim(), line.slice(colon + 1)];
-    });
 }
 
 function setView(change) {
@@ -289,17 +296,27 @@ const actions = {
     $("#freeze").ariaPressed = state.frozen;
     reload();
   },
-  clear: () => state.started !== null && remove(""),
+  clear: () => state.started !== null && remove("?keep_open=true"),
   delete: () => remove(`/${state.shown.id}`),
   replay: () => replay(state.shown.id),
-  edit: () => edit(state.shown),
+  edit() {
+    const { id } = state.shown;
+    openEditor(state.shown, (edits) => replay(id, edits));
+  },
   cancel: () => $("#editor").close(),
   async copy() {
-    const { masked } = state.shown;
-    const curl = state.shown.curl_powershell ?? state.shown.curl;
-    await navigator.clipboard.writeText(curl);
-    const hasMasks = masked > 0 && curl.match(/\[masked-\d+\]|^printf|^\$/);
-    toast(hasMasks ? "Copied without credentials. Reveal them first to include them." : "Copied.");
+    const { curl, curl_powershell, curl_warnings } = state.shown;
+    try {
+      await navigator.clipboard.writeText(curl_powershell ?? curl);
+    } catch {
+      setView({ tab: "curl", full: true });
+      return toast(
+        "The browser denied access to the clipboard. Copy the command from the curl tab.",
+      );
+    }
+    if (curl_warnings.length === 0) return toast("Copied.");
+    setView({ tab: "curl" });
+    toast(`Copied, but ${curl_warnings[0]}.`);
   },
   reveal() {
     state.view.reveal = !state.view.reveal;
@@ -312,9 +329,20 @@ const actions = {
   "tab-curl": () => setView({ tab: "curl" }),
 };
 
-document.addEventListener("click", async ({ target }) => {
+// These act within milliseconds, so the second click of a double click would act again.
+const SINGLE_ACTIONS = "#replay, #send, #delete, #clear";
+
+document.addEventListener("keydown", (event) => {
+  if (event.repeat && event.key === "Enter" && !event.target.matches("textarea"))
+    event.preventDefault();
+});
+document.addEventListener("click", async (event) => {
+  const button = event.target.closest("button");
+  if (event.detail > 1 && button?.matches(SINGLE_ACTIONS)) return event.preventDefault();
+  // The previous request stays visible while the selected one is loading.
+  if (state.shown === null && button?.closest("#detail")) return;
   try {
-    await actions[target.closest("button")?.id]?.();
+    await actions[button?.id]?.();
   } catch (error) {
     toast(error.message);
   }
@@ -331,7 +359,10 @@ $("#list").onkeydown = (event) => {
   row.focus();
   location.replace(row.href);
 };
-$("#filters").oninput = reload;
+$("#filters").oninput = () => {
+  state.limit = PAGE;
+  reload();
+};
 $("#filters").onsubmit = (event) => event.preventDefault();
 document.addEventListener("visibilitychange", () => state.frozen || reload());
 addEventListener("hashchange", navigate);

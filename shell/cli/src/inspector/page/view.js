@@ -1,7 +1,7 @@
 // Builds the elements that show a request. Captured content only ever becomes a text node.
 
 import { empty, h, INVISIBLE, notice, soft, visible } from "/dom.js";
-import { duration, millis, sentence, bytes as size, timeOfDay, words } from "/format.js";
+import { count, duration, millis, sentence, bytes as size, timeOfDay, words } from "/format.js";
 
 // How much of a body is shown before the user asks for all of it.
 const PREVIEW_CHARS = 50_000;
@@ -148,11 +148,12 @@ function timing({ request_us, response_us, took_us }) {
 
 function panel(request, view) {
   if (view.tab === "curl") {
-    if (request.curl === null)
-      return empty("There is no command, because the request cannot be repeated.");
-    if (request.curl_powershell)
-      return section("Command", "for PowerShell", preview(request.curl_powershell, view, text));
-    return section("Command", "for a POSIX shell", preview(request.curl, view, text));
+    const { curl, curl_powershell, curl_warnings, not_replayable } = request;
+    if (curl === null) return empty(`There is no command, because ${not_replayable}.`);
+    return section("Command", curl_powershell ? "for PowerShell" : "for a POSIX shell", [
+      curl_warnings.map((warning) => notice("warn", sentence(warning))),
+      preview(curl_powershell ?? curl, view, text),
+    ]);
   }
   const message = request[view.tab];
   if (!message)
@@ -160,8 +161,12 @@ function panel(request, view) {
   const { headers, body, trailers } = message;
   const fields = (title, list) =>
     section(title, `${list.length}`, table(list.map(([name, value]) => [name, text(value)])));
+  const isOpen = request.took_us === null;
+  const isEvents = headers.some((pair) => /^content-type,text\/event-stream/i.test(pair.join()));
+  const isGrowing = isOpen && !body.complete && view.tab === "response";
+  const isStream = isEvents || isGrowing || ["websocket", "grpc"].includes(body.format);
   return [
-    bodySection(body, request.took_us === null, view),
+    bodySection(body, isOpen, { ...view, isStream, startMs: request.time_ms }),
     fields("Headers", headers),
     trailers.length > 0 && fields("Trailers", trailers),
   ];
@@ -189,12 +194,19 @@ const FORMATS = {
 function bodySection(body, isOpen, view) {
   const notes = [
     body.truncated &&
-      notice("warn", `Truncated: ${size(body.captured)} of ${size(body.size)} were captured.`),
+      notice(
+        "warn",
+        `Truncated: the last ${size(body.size - body.discarded - body.captured)} were not captured. To capture more, raise inspector.limit.body.`,
+      ),
+    body.discarded > 0 &&
+      !body.parts &&
+      notice("warn", `The oldest ${size(body.discarded)} are omitted.`),
     !body.complete &&
       !isOpen &&
       body.format !== "websocket" &&
       notice("warn", "Incomplete: the request ended before this body did."),
-    body.warning && body.complete && notice("warn", sentence(body.warning)),
+    // Compressed data is incomplete until the body ends.
+    body.warning && (body.complete || body.parts) && notice("warn", sentence(body.warning)),
   ];
   if (body.size === 0) return h("div", { class: "notes" }, notes);
   const hasRaw = body.format === "json" || body.format === "form";
@@ -216,40 +228,73 @@ function content(body, view) {
   const bytes = atob(body.base64);
   const isCut = !view.full && bytes.length > PREVIEW_BYTES;
   return [
-    h("pre", { class: "hex" }, hex(isCut ? bytes.slice(0, PREVIEW_BYTES) : bytes)),
+    h("pre", { class: "box hex" }, hex(isCut ? bytes.slice(0, PREVIEW_BYTES) : bytes)),
     isCut && showAll(),
   ];
 }
 
+const CLOSE_CODES = {
+  1000: "normal closure",
+  1001: "going away",
+  1002: "protocol error",
+  1003: "unsupported data",
+  1007: "invalid data",
+  1008: "policy violation",
+  1009: "message too big",
+  1010: "missing extension",
+  1011: "internal error",
+  1012: "service restart",
+  1013: "try again later",
+  1014: "bad gateway",
+};
+
 function parts({ format, parts }, view) {
-  const isCut = !view.full && parts.length > PREVIEW_PARTS;
-  const rows = (isCut ? parts.slice(0, PREVIEW_PARTS) : parts).map((part) => {
+  const hidden = view.full ? 0 : Math.max(0, parts.length - PREVIEW_PARTS);
+  const shown = view.isStream ? parts.slice(hidden) : parts.slice(0, parts.length - hidden);
+  const rows = shown.map((part) => {
     const isField = format === "form" || (format === "multipart" && part.filename === null);
-    const note = [part.filename, part.content_type, !isField && size(part.size)]
+    const time = Number.isFinite(part.time_us) && preciseTime(view.startMs + part.time_us / 1000);
+    const note = [time, part.filename, part.content_type, !isField && size(part.size)]
       .filter(Boolean)
       .join(", ");
     const isShort = part.format === "text" && part.text.length < 1000;
+    const code = part.close_code;
+    const status = code && `${code} ${CLOSE_CODES[code] ?? ""}`.trim() + (part.text ? ": " : "");
     return [
       [text(part.name), note && h("small", {}, text(note))],
-      isShort ? text(part.text) : content(part, view),
+      [status, isShort ? text(part.text) : content(part, { full: view.full })],
     ];
   });
-  return [table(rows), isCut && showAll()];
+  if (!view.isStream) return [table(rows), hidden > 0 && showAll(`Show ${count(hidden)} more`)];
+  return [
+    hidden > 0 && showAll(`Show ${count(hidden)} earlier`),
+    h("div", { class: "box stream" }, table(rows)),
+  ];
 }
 
-const showAll = () => button("full", "Show all");
+const preciseTime = (ms) => `${timeOfDay(ms)}.${String(Math.floor(ms % 1000)).padStart(3, "0")}`;
+
+const showAll = (label = "Show all") => button("full", label);
 
 function preview(content, view, render) {
   const isCut = !view.full && content.length > PREVIEW_CHARS;
+  if (view.isStream) {
+    // Start at a line, so that JSON is not indented from the middle of a string.
+    const start = isCut ? content.lastIndexOf("\n", content.length - PREVIEW_CHARS) + 1 : 0;
+    return [
+      start > 0 && showAll("Show earlier lines"),
+      h("pre", { class: "box stream" }, render(content.slice(start))),
+    ];
+  }
   return [
-    h("pre", {}, render(isCut ? content.slice(0, PREVIEW_CHARS) : content)),
+    h("pre", { class: "box" }, render(isCut ? content.slice(0, PREVIEW_CHARS) : content)),
     isCut && showAll(),
   ];
 }
 
 // Indents JSON token by token. Parsing it would round large numbers, reorder keys and fail on a
 // truncated body.
-function json(source, render = text) {
+function json(source) {
   const nodes = [];
   const colored = source.length <= 4 * PREVIEW_CHARS;
   const tokens = /"[^"\\]*(?:\\.?[^"\\]*)*"?(\s*:)?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s"{}[\],]+/gs;
@@ -274,16 +319,11 @@ function json(source, render = text) {
     } else {
       const value = colon ? token.slice(0, -colon.length) : token;
       const kind = colon ? "key" : token[0] === '"' ? "string" : "literal";
-      if (colored) nodes.push(new Text(plain), span(kind, render(value)));
+      if (colored) nodes.push(new Text(plain), span(kind, text(value)));
       plain = (colored ? "" : plain + value) + (colon ? ": " : "");
     }
   }
-  return [nodes, render(plain.trimEnd())];
-}
-
-export function indentJson(source) {
-  const nodes = json(source, (plain) => new Text(plain));
-  return h("pre", {}, nodes).textContent;
+  return [nodes, text(plain.trimEnd())];
 }
 
 function hex(bytes) {
