@@ -37,7 +37,8 @@ class Inspector:
 
 def document(size: int) -> bytes:
     """Returns JSON of about `size` bytes, with secrets to mask."""
-    items = [{"id": f"{number:08}", "note": "x" * 40, "password": f"secret{number:08}"} for number in range(size // 100)]
+    items = [{"id": f"{number:08}", "note": "x" * 40, "password": f"secret{number:08}"}
+             for number in range(size // 100)]
     return json.dumps(items).encode()
 
 

@@ -25,7 +25,6 @@ class Oversized:
     head: str
     part: str
     rule_key: str = ""
-    status: int = 2
 
 
 SERVER = "config show server --proxy.endpoints-file="
@@ -40,7 +39,7 @@ FILES = {
     "one value": Oversized(AGENT, "workers: ", "x"),
     "nesting": Oversized(AGENT, "workers: ", "["),
     "token file": Oversized("agent http app 80 --connect.token-file={file}", "", "x"),
-    "line of a backup": Oversized("restore --check {file}", "", "x", status=1),
+    "line of a backup": Oversized("restore --check {file}", '{"pico_backup": 1, "time": 0}\n', "x"),
 }
 
 
@@ -54,7 +53,7 @@ def contents(kind: Oversized, size: int) -> Iterator[str]:
 def refuse(lab: Lab, kind: Oversized, file: str) -> Sample:
     rules = lab.write("rules.yaml", yaml_list([{"endpoint": "app", kind.rule_key: file}]))
     arguments = [word.format(file=file, rules=rules) for word in kind.command.split()]
-    completed = lab.run(lab.pico, *arguments, status=kind.status)
+    completed = lab.run(lab.pico, *arguments, status=2)
     if not NAMES_A_LIMIT.search(completed.output):
         raise Failure(f"the error names no limit: {completed.output[:400]}")
     return meters.usage(completed)

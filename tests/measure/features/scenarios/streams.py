@@ -81,7 +81,8 @@ def tcp(lab: Lab, count: int) -> Jobs:
                                   ("pico forward", forwarded, [*both, forward])):
         connection = hold(lab, dial, count)[0]
         for label, data in (("100 bytes", bytes(100)), ("1 MiB", bytes(1 << 20))):
-            yield Job(f"{name}: round trip of {label}", meters.repeated(processes, partial(round_trip, connection, data)))
+            yield Job(f"{name}: round trip of {label}",
+                      meters.repeated(processes, partial(round_trip, connection, data)))
         yield Job(f"{name}: new connection", meters.repeated(processes, partial(visit, dial)))
 
 
