@@ -254,7 +254,9 @@ fn an_edited_replay_keeps_masked_values_and_cannot_choose_its_destination() {
 
 /// Starts an agent whose node has reported whether the endpoint has another agent.
 fn start_reported(shared: bool, change: impl FnOnce(&mut Options)) -> (Rig, Node, Inspector) {
-    let mut rig = Rig::new(options(change));
+    let mut options = options(change);
+    options.report_access = true;
+    let mut rig = Rig::new(options);
     let conn = rig.dialed(SERVER);
     rig.connect(conn);
     let mut node = Node::accept_with(&mut rig, conn, 0, &[("x-pico-access", "1")]);

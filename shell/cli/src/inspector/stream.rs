@@ -25,7 +25,7 @@ impl Discarded {
         let wanted = len - limit / 4 * 3;
         let cut = match kind {
             StreamKind::WebSocket => {
-                let messages = parts::websocket_messages(&body.bytes, &self.window.clone());
+                let messages = parts::websocket_messages(&body.bytes, &self.window);
                 self.skip_messages(messages, wanted, len)
             }
             StreamKind::Grpc => {

@@ -209,6 +209,8 @@ async function loadSelected(scrollToTop) {
     if (scrollToTop) $("#detail").scrollTop = 0;
   } catch (error) {
     if (!isCurrent()) return;
+    // Without the agent, the request that is shown remains useful.
+    if (!error.code && state.shown) throw error;
     state.shown = null;
     showMessage(error.message);
   }
@@ -248,8 +250,9 @@ function navigate() {
   const id = hasId ? Number(location.hash.slice(1)) : null;
   if (hasId) $("#restarted").hidden = true;
   $("#editor").close();
+  $("#toast").hidden = true;
   const previous = state.rows.get(state.selected)?.node;
-  const hadFocus = $("#detail").matches(":focus-within");
+  const hadFocus = $("#detail").contains(document.activeElement);
   document.body.classList.toggle("selected", id !== null);
   select(id);
   // The focus must not stay in a part that is hidden or has been emptied.

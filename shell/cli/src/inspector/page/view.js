@@ -10,7 +10,10 @@ const PREVIEW_PARTS = 100;
 // How many placeholders and control characters in one text are highlighted, each by an element.
 const HIGHLIGHTS_MAX = 1000;
 // The placeholders, and the invisible characters other than tabs and line breaks.
-const SPECIAL = new RegExp(String.raw`(\[masked-\d+\]|(?![\t\n\r])${INVISIBLE.source})`, "gu");
+const SPECIAL = new RegExp(
+  String.raw`(\[masked-(?:\d+|by-header-rule)\]|(?![\t\n\r])${INVISIBLE.source})`,
+  "gu",
+);
 
 const span = (classes, ...children) => h("span", { class: classes }, children);
 const button = (id, label, attributes) => h("button", { id, ...attributes }, label);
@@ -76,11 +79,7 @@ export function detailView(request, view) {
     ),
     facts(request),
     timing(request),
-    error &&
-      notice(
-        "bad",
-        sentence(error.detail ? `${error.message.split(":")[0]}: ${error.detail}` : error.message),
-      ),
+    error && notice("bad", errorText(error)),
     h(
       "div",
       { class: "actions" },
@@ -100,6 +99,12 @@ export function detailView(request, view) {
     tab("curl", "curl"),
   );
   return [header, tabs, h("div", { id: "panel" }, panel(request, view))];
+}
+
+function errorText({ code, message, detail }) {
+  const reason = sentence(detail ? `${message.split(":")[0]}: ${detail}` : message);
+  if (code !== "service_unreachable") return reason;
+  return `${reason} Replay the request when the service is running.`;
 }
 
 function facts({ id, time_ms, client, user, endpoint, service, http, replay_of, grpc_status }) {
