@@ -13,9 +13,9 @@ use std::time::Duration;
 const ENDPOINTS: i64 = 400;
 
 /// The limit on the bytes per endpoint in a node that has the endpoint's tunnel.
-const LOCAL_BYTES_MAX: i64 = 3_800;
+const LOCAL_BYTES_MAX: i64 = 3_260;
 /// The limit on the bytes per endpoint in every other node.
-const REMOTE_BYTES_MAX: i64 = 1_500;
+const REMOTE_BYTES_MAX: i64 = 1_160;
 
 /// The limits are about 3% above the measured values. To find what has grown, run
 /// `tests/measure/fleet.py` with a heap profiler.
