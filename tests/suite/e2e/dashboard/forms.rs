@@ -21,6 +21,7 @@ fn forms_filters_and_navigation_do_what_they_show(on: &Runtime) {
 
     create_a_tenant_whose_names_are_in_use(browser);
     create_a_credential_whose_response_is_lost(browser, &server);
+    take_a_reserved_port(browser, &server);
     find_an_endpoint_by_its_hosts(browser);
     edit_the_rules_of_an_endpoint(browser, &server);
     keep_the_focus_on_its_object(browser, &server);
@@ -75,6 +76,17 @@ fn create_a_credential_whose_response_is_lost(browser: &mut Browser, server: &Se
     let replaced = list();
     assert!(replaced[1].is_null() && replaced[0]["id"] != lost[0]["id"], "{replaced}");
     browser.click("dialog .buttons button");
+}
+
+fn take_a_reserved_port(browser: &mut Browser, server: &Server) {
+    let tenant = operate(server, "PATCH /tenants/acme", &json!({"ports": 1}));
+    visit(browser, "#/ports", "Ports");
+    browser.click("#view .primary");
+    browser.fill("[name=port]", tenant["port_ranges"].as_str().expect("the tenant has a port"));
+    submit(browser, "[name=endpoint]", "db");
+    browser.wait_for_text("dialog .warn", "reserved for the tenant acme");
+    browser.click("dialog .primary");
+    browser.wait_for_text("dialog", "tcp://db.pico.test:");
 }
 
 fn find_an_endpoint_by_its_hosts(browser: &mut Browser) {

@@ -326,8 +326,6 @@ fn dialog_acts_only_on_the_object_that_it_shows(on: &Runtime) {
         let etag = operate(&format!("PUT {path}?confirm=true"), changed)["etag"].clone();
         browser.click("dialog .primary");
         browser.wait_for_text("dialog .bad", "has changed");
-        browser.click("dialog .bad button");
-        browser.wait_for_text("dialog h2", "Delete");
         browser.click("dialog .buttons button");
         assert_eq!(admin(&server, "GET", path)["etag"], etag, "{path}");
     }

@@ -98,9 +98,9 @@ async function refresh() {
   schedule(Math.min(REFRESH_MAX_MS, Math.max(REFRESH_MS, 4 * (performance.now() - started))));
 }
 
-/** Explains why a token that has worked is rejected. The node reveals no reason for a 401. */
+/** Explains why a token that has worked is rejected. The node may only ask for a valid one. */
 const signOutReason = (error) =>
-  error.body.code === "unauthenticated"
+  error.message.startsWith("a valid ")
     ? "The token has expired or was revoked. Sign in again."
     : rejection(error);
 
