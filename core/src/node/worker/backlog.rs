@@ -28,7 +28,6 @@ pub(super) enum Task {
 }
 
 impl Backlog {
-    /// Adds a task. Call [`Self::take_batch`] after the last.
     pub(super) fn push(&mut self, conn: ConnId, task: Task) {
         if self.queued.insert((conn, task)) {
             self.queue.push_back((conn, task));
@@ -50,6 +49,10 @@ impl Backlog {
             self.next_batch = Some(now + BATCH_INTERVAL);
         }
         batch
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {

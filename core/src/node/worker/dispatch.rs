@@ -181,9 +181,10 @@ impl Worker {
                 self.offer_shortcut(tunnel, entry_node);
             }
             ToWorker::ReportAccess(conn, report) => {
-                self.conns.with_agent(&self.io, conn, |agent, _| {
-                    agent.send_access_report(*report, &self.io.snapshot.rules);
-                });
+                self.apply_change(|Self { conns, io, .. }| {
+                    let rules = &io.snapshot.rules;
+                    conns.with_agent(io, conn, |agent, _| agent.send_access_report(*report, rules));
+                })
             }
             ToWorker::Peers(peers) => self.apply_change(|worker| worker.update_peers(peers)),
             ToWorker::NodeDistances(distances) => self.router.nodes_mut().set_distances(distances),

@@ -162,11 +162,13 @@ impl Worker {
         }
     }
 
-    /// Serves the next connection that is scheduled for polling, or else the shaper or the rate
-    /// limits. Returns `false` if there was nothing to do.
+    /// Serves the next connection that is scheduled for polling, or else the shaper, the rate
+    /// limits or the backlog. Returns `false` if there was nothing to do.
     fn step(&mut self) -> bool {
         let Some(conn) = self.conns.next_dirty(&self.io) else {
-            return self.pump_shaper() || self.report_rate_usage();
+            return self.pump_shaper()
+                || self.report_rate_usage()
+                || !self.backlog.is_empty() && self.run_backlog();
         };
         self.poll_connection(conn);
         true

@@ -9,17 +9,19 @@ use crate::node::model::snapshot::Snapshot;
 use crate::routing::Routes;
 
 impl Worker {
-    /// Applies a change that can concern any number of tunnels, and polls those in batches.
+    /// Applies a change, or one of its many messages, and leaves the agents' tunnels to the backlog.
     pub(super) fn apply_change(&mut self, change: impl FnOnce(&mut Self)) {
         let already_dirty = self.conns.dirty_tunnel_count();
         change(self);
         self.conns.postpone_agents(already_dirty, |conn| self.backlog.push(conn, Task::Poll));
-        self.run_backlog();
     }
 
-    /// Performs the next batch of the tasks that changes have left, if it is due.
-    pub(super) fn run_backlog(&mut self) {
-        for (conn, task) in self.backlog.take_batch(self.io.now()) {
+    /// Performs the next batch of the tasks that changes have left, if it is due. Returns whether
+    /// there were any tasks.
+    #[cold]
+    pub(super) fn run_backlog(&mut self) -> bool {
+        let batch = self.backlog.take_batch(self.io.now());
+        for &(conn, task) in &batch {
             match task {
                 Task::Poll => self.conns.mark_dirty(conn),
                 Task::SendUrls => {
@@ -33,6 +35,7 @@ impl Worker {
                 }
             }
         }
+        !batch.is_empty()
     }
 
     /// Replaces the routing table. A connection receives it only with its next input.

@@ -1,8 +1,13 @@
 //! Which agents of an endpoint get requests if only some have a password (`spec/precedence.md`).
 
 use crate::node::kit::stream_events::GET;
-use crate::node::kit::{Agent, Cluster, Rig, route_key};
-use pico_core::host::Port;
+use crate::node::kit::{Agent, Cluster, Rig, public_rule, route_key};
+use http::Method;
+use pico_core::Machine as _;
+use pico_core::endpoints::Rules;
+use pico_core::host::{Address, Input, Port};
+use pico_core::node::Message;
+use pico_core::routing::Hosts;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -124,6 +129,38 @@ fn each_agent_of_a_fleet_receives_only_the_reports_that_have_changed() {
         rig.lose(agent.at);
     }
     assert_eq!(report(&mut rig, &mut open), Some((false, false)));
+}
+
+#[test]
+fn reports_for_many_agents_are_written_in_batches() {
+    let mut rig = Rig::new(1);
+    let connect = |number| {
+        let target = format!("/pico/v1/listener/a{number}");
+        Agent::open(&mut rig, 0, Port::Upstream, &target, [("X-Pico-Access", "1")])
+    };
+    let mut agents: Vec<_> = (0..100).map(connect).collect();
+    let mut count_reports = |rig: &mut Rig| {
+        let reports = agents.iter_mut().filter_map(|agent| {
+            agent.pump(rig);
+            agent.tunnel.take_access()
+        });
+        reports.count()
+    };
+    assert_eq!(count_reports(&mut rig), 100);
+
+    // A driver passes all waiting messages to a worker before it polls that worker.
+    rig.deaf.insert(0);
+    let rule = public_rule("*", |rule| rule.methods = vec![Method::GET]);
+    rig.write_to(Address::Node, Message::set_rules(Rules::new(vec![rule], Hosts::default())));
+    rig.deaf.clear();
+    for message in std::mem::take(&mut rig.unheard) {
+        rig.workers[0].handle(rig.now, Input::Letter(message));
+    }
+    rig.pass(Duration::ZERO);
+    let first = count_reports(&mut rig);
+    assert!((1..100).contains(&first), "{first}");
+    rig.pass(Duration::from_millis(1));
+    assert_eq!(first + count_reports(&mut rig), 100);
 }
 
 /// Connects an agent that requests access reports, with one more header.

@@ -281,7 +281,7 @@ fn call_that_times_out_while_it_waits_for_a_rate_limit_is_not_counted() {
     rig.deaf.insert(0);
     let clients = [(); 5].map(|()| rig.ask(1, GET));
     rig.pass(response_timeout);
-    assert_eq!(clients.map(|at| status(&mut rig, at)), [504; 5]);
+    assert_eq!(clients.map(|at| status(&mut rig, at)), [502, 504, 504, 504, 504]);
     resume_first_worker(&mut rig);
     let next = rig.ask(1, GET);
     assert_eq!(status(&mut rig, next), 502);
