@@ -2,7 +2,7 @@
 
 use super::conditions::{ResponseSelection, Validators, select_response};
 use super::listing::Listing;
-use super::root::{OpenFile, Root, ServableEntry};
+use super::root::{OpenFile, Root, ServableEntry, change_time};
 use super::target::Target;
 use super::{Site, fallback};
 use http::StatusCode;
@@ -184,15 +184,7 @@ fn serve_file(
     let modified = metadata.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
     let modified = modified.unwrap_or_default();
     let len = metadata.len();
-    // Reproducible builds give all files the same time, so the tag also has the inode's change time.
-    #[cfg(unix)]
-    let changed = {
-        use std::os::unix::fs::MetadataExt as _;
-        i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec())
-    };
-    #[cfg(not(unix))]
-    let changed = modified.as_nanosecond();
-    let etag = format!("\"{changed:x}-{len:x}\"");
+    let etag = format!("\"{:x}-{len:x}\"", change_time(&metadata));
     let version = Validators { etag, modified: modified.as_second(), len };
     let content = |status, range| {
         let response = Response::new(status, Body::File(file, range));

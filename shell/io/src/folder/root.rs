@@ -36,7 +36,8 @@ pub(super) struct OpenFile {
 pub(super) struct Location {
     root: PathBuf,
     below: PathBuf,
-    version: Version,
+    /// The version alone is ambiguous: a new file can reuse the inode, and have the same times.
+    revision: (Version, i128),
 }
 
 impl Root {
@@ -130,21 +131,40 @@ impl Root {
         let location = Location {
             root: self.path.clone(),
             below: below.to_owned(),
-            version: Version::of(&metadata),
+            revision: revision(&metadata),
         };
         Ok((OpenFile { file, location }, metadata))
     }
 }
 
 impl Location {
-    /// Opens the file again. Fails if another file has taken its place.
+    /// Opens the file again. Fails if it has changed, or another file has taken its place.
     pub(super) fn reopen(&self) -> io::Result<File> {
         let file = open_below(&self.root, &self.below)?;
-        if Version::of(&file.metadata()?) != self.version {
+        if revision(&file.metadata()?) != self.revision {
             return Err(ErrorKind::NotFound.into());
         }
         Ok(file)
     }
+}
+
+fn revision(metadata: &Metadata) -> (Version, i128) {
+    (Version::of(metadata), change_time(metadata))
+}
+
+/// Returns when a file last changed, in nanoseconds. Reproducible builds give all files the same
+/// modification time, so this is the inode's change time.
+#[cfg(unix)]
+pub(super) fn change_time(metadata: &Metadata) -> i128 {
+    use std::os::unix::fs::MetadataExt as _;
+    i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec())
+}
+
+/// Returns when a file was last modified, in nanoseconds.
+#[cfg(not(unix))]
+pub(super) fn change_time(metadata: &Metadata) -> i128 {
+    let modified = metadata.modified().ok().and_then(|time| jiff::Timestamp::try_from(time).ok());
+    modified.unwrap_or_default().as_nanosecond()
 }
 
 /// Opens a path that had no symbolic links when it was checked. If a part of it has since become a

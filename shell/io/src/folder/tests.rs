@@ -1,4 +1,5 @@
 use super::download::Download;
+use super::root::change_time;
 use super::*;
 use crate::driver::in_process::{Connection as _, block_on};
 use bytes::BytesMut;
@@ -94,6 +95,23 @@ fn download_never_continues_in_a_file_that_has_replaced_its_own() {
     let mut bytes = BytesMut::new();
     Download::new(open, 1..3).read(&mut bytes, 10).unwrap();
     assert_eq!(bytes, "ld");
+}
+
+#[test]
+fn file_with_the_same_inode_and_times_but_other_content_is_not_reopened() {
+    let folder = Fixture::new("rebuilt");
+    let path = folder.path("file");
+    let build = |text: &str| {
+        fs::write(&path, text).unwrap();
+        fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        change_time(&path.metadata().unwrap())
+    };
+    let first = build("old");
+    let root = Root::new(&folder.path("")).unwrap();
+    let (open, _) = root.open(&root.find_file(&[], "file").unwrap()).unwrap();
+    // The clock of a file system advances in ticks.
+    while build("new") == first {}
+    assert!(open.location.reopen().is_err());
 }
 
 #[test]
