@@ -3,9 +3,9 @@
 use super::download::Download;
 use super::message::{self, Chunk, Framing};
 use super::pool::Task;
-use super::response::{Body, Response};
+use super::response::{Body, Request, Response};
 use super::root::Root;
-use super::{Server, SharedRoot};
+use super::{Server, SharedRoot, Site};
 use crate::driver::in_process;
 use crate::sys::platform::READ_MAX;
 use bytes::BytesMut;
@@ -36,8 +36,8 @@ enum State {
 /// The result of a job.
 enum Outcome {
     Chunk(Chunk),
-    /// A response that the threads for listings must encode.
-    Listing(Response, Framing),
+    /// A request that the threads for listings must answer.
+    Listing(Request, Framing),
 }
 
 impl Connection {
@@ -50,14 +50,16 @@ impl Connection {
         self.is_last = framing.is_last;
         let server = Arc::clone(&self.server);
         self.state = State::Waiting(self.server.files.submit(move |root: &SharedRoot| {
-            let root = root.get_or_init(|| Root::new(&server.site.path).ok());
             let response = match request {
-                Ok(request) => Response::for_request(&request, &server.site, root.as_ref()),
+                Ok(request) => {
+                    let response = respond(&request, &server.site, root);
+                    if matches!(response.body, Body::Listing(..)) {
+                        return Ok(Outcome::Listing(request, framing));
+                    }
+                    response
+                }
                 Err(status) => Response::from_status(status),
             };
-            if matches!(response.body, Body::Listing(..)) {
-                return Ok(Outcome::Listing(response, framing));
-            }
             message::encode(response, framing).map(Outcome::Chunk)
         }));
         // The driver polls the task in its next turn, when it has written all of this turn's
@@ -65,9 +67,12 @@ impl Connection {
         self.wake_driver();
     }
 
-    fn start_listing(&mut self, response: Response, framing: Framing) {
-        let encode = move |_: &SharedRoot| message::encode(response, framing).map(Outcome::Chunk);
-        self.state = State::Waiting(self.server.listings.submit(encode));
+    /// The job repeats the lookup, because the folder can change while other listings are rendered.
+    fn start_listing(&mut self, request: Request, framing: Framing) {
+        let server = Arc::clone(&self.server);
+        self.state = State::Waiting(self.server.listings.submit(move |root: &SharedRoot| {
+            message::encode(respond(&request, &server.site, root), framing).map(Outcome::Chunk)
+        }));
     }
 
     fn start_read(&mut self, mut download: Download, most: usize) {
@@ -112,8 +117,8 @@ impl in_process::Connection for Connection {
                     Poll::Ready(Ok(Outcome::Chunk(chunk))) => {
                         return Poll::Ready(Ok(self.deliver(chunk)));
                     }
-                    Poll::Ready(Ok(Outcome::Listing(response, framing))) => {
-                        self.start_listing(response, framing);
+                    Poll::Ready(Ok(Outcome::Listing(request, framing))) => {
+                        self.start_listing(request, framing);
                     }
                     // A response that is cut short must not appear complete.
                     Poll::Ready(Err(_)) => {
@@ -160,6 +165,12 @@ impl in_process::Connection for Connection {
             self.wake_driver();
         }
     }
+}
+
+/// Looks up the response to a request. This blocks, and so runs only in a job.
+fn respond(request: &Request, site: &Site, root: &SharedRoot) -> Response {
+    let root = root.get_or_init(|| Root::new(&site.path).ok());
+    Response::for_request(request, site, root.as_ref())
 }
 
 const HEAD_MAX_BYTES: usize = 128 << 10;

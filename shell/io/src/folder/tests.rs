@@ -115,6 +115,25 @@ fn file_with_the_same_inode_and_times_but_other_content_is_not_reopened() {
 }
 
 #[test]
+fn directory_that_becomes_a_link_before_it_is_listed_is_checked_again() {
+    let folder = Fixture::new("swapped");
+    fs::create_dir(folder.path("public")).unwrap();
+    fs::create_dir_all(folder.path(".private/secret")).unwrap();
+    let mut connection = folder.connect("GET /public/ HTTP/1.1\r\n\r\n");
+    let mut polls = 0;
+    let response = block_on(|cx| {
+        // The first poll starts the lookup, and the second starts the listing.
+        polls += 1;
+        if polls == 2 {
+            fs::remove_dir(folder.path("public")).unwrap();
+            std::os::unix::fs::symlink(".private", folder.path("public")).unwrap();
+        }
+        connection.poll_read(cx, 1)
+    });
+    assert!(response.unwrap().starts_with(b"HTTP/1.1 404 "));
+}
+
+#[test]
 fn huge_directory_is_listed_up_to_the_limit() {
     let folder = Fixture::new("huge");
     // Links are much quicker to create than files.
