@@ -40,7 +40,8 @@ impl Exchange {
         let rule = rule.as_ref();
         let context = self.recheck_context(client, rule);
         let mut result = admitted.recheck(rule, context);
-        if matches!(result, Err(Withdrawal::Grant))
+        let has_lost_grant = matches!(result, Err(Withdrawal::Grant));
+        if has_lost_grant
             && let Some(target) = call.record.target.filter(|_| call.is_in_flight())
             && let Some(routes) = client.admission.routes.upgrade()
             && declarations.depend_on(&routes, key, target)
@@ -49,6 +50,9 @@ impl Exchange {
         }
         let Err(cause) = result else {
             self.request.is_restricted |= rule.is_some_and(EffectiveRule::has_private_allowlist);
+            if has_lost_grant && let Some(call) = &mut self.request.call {
+                call.mark_retries_unchecked();
+            }
             return false;
         };
         let endpoint = key.id.clone();
