@@ -6,6 +6,7 @@
 //! holds the advertisements of local tunnels and of other nodes alike.
 
 use super::distance::AgentDistance;
+use super::key::Protocol;
 use crate::basics::prelude::*;
 use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{Declaration, Protection, Restriction, SharingTerms};
@@ -144,6 +145,12 @@ impl Advertisement {
             protection: None,
             roles: role.is_special().then_some(roles),
         }
+    }
+
+    /// Returns whether the declaration lets an agent serve calls that no rule grants.
+    pub(crate) fn admits_unchecked(self, protocol: Protocol) -> bool {
+        let is_http = protocol == Protocol::Http;
+        self.declaration.is_some_and(|declared| declared.admits_unchecked(is_http))
     }
 
     /// Combines the advertisements of a node's serving `tunnels` for an endpoint.

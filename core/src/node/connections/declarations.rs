@@ -5,7 +5,7 @@
 //! declaration. The entry node does that, once the routes no longer have the declaration.
 
 use crate::basics::prelude::*;
-use crate::routing::{Protocol, RouteKey, Routes, Target};
+use crate::routing::{RouteKey, Routes, Target};
 
 /// The targets on whose declaration a worker's calls in flight depend.
 #[derive(Default, Debug)]
@@ -33,7 +33,5 @@ impl Declarations {
 /// another node's agents has a call.
 fn is_declared(routes: &Routes, key: &RouteKey, target: Target) -> bool {
     let advertisement = routes.route(key).advertisement(target);
-    let is_http = key.protocol == Protocol::Http;
-    !advertisement.has_undeclared
-        && advertisement.declaration.is_some_and(|declared| declared.admits_unchecked(is_http))
+    !advertisement.has_undeclared && advertisement.admits_unchecked(key.protocol)
 }

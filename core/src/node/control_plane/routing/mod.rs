@@ -469,7 +469,7 @@ impl Routing {
         let tunnels = count_local(self.routes().upstreams(key));
         let mut advertisement =
             self.table.own_advertisement(key, self.precedence.own_protection(key));
-        advertisement.has_undeclared = advertisement.declaration.is_some()
+        advertisement.has_undeclared = advertisement.admits_unchecked(key.protocol)
             && self.precedence.has_undeclared_tunnel(key, self.table.routes());
         let entries = [
             DirectoryEntry::Route(key.clone(), tunnels),
