@@ -747,6 +747,25 @@ fn a_plain_name_is_lost_to_a_new_tenant_and_with_its_own_tenant() {
 }
 
 #[test]
+fn last_of_many_tunnels_has_lost_its_plain_name_when_the_change_is_confirmed() {
+    for (line, body) in [
+        ("PUT /tenants/git", r#"{"adopt": true}"#),
+        ("PATCH /tenants/acme", r#"{"suspended": true}"#),
+    ] {
+        let rig = &mut node(0, &[Port::Admin, Port::Upstream]);
+        let (token, _) = create(rig, PLAIN);
+        for number in 0..100 {
+            online(rig, &format!("web{number}"), &token);
+        }
+        let mut last = online(rig, "git", &token);
+        ok(rig, line, body);
+        rig.ask(1, "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: git\r\n\r\n");
+        last.pump(rig);
+        assert!(last.called.is_empty(), "{line}");
+    }
+}
+
+#[test]
 fn refused_agents_are_not_listed_as_failed_requests() {
     let mut rig = node(0, &ALL);
     let (token, path) = create(&mut rig, "");

@@ -62,6 +62,7 @@ impl Authorizer {
         let tenants = registry.tenants.changes_since(&before.tenants);
         if self.has_plain_names && !tenants.is_empty() {
             // A new tenant takes its names away from the credentials with plain names.
+            close_lost_plain_names(cx, &registry);
             self.reverify_all_tokens(cx);
         }
         let tenants: Vec<_> = tenants
@@ -122,18 +123,18 @@ impl Authorizer {
             grants::restrict_principal(registry, Port::Upstream, holder, cx.unix_time())
         });
         let withdrawal = match holder {
-            Some(Err(_)) => AccessWithdrawal::CredentialDeleted,
-            Some(Ok(holder)) if !holder.grant.covers(endpoint) => AccessWithdrawal::TokenOutdated,
-            Some(Ok(holder)) if registry.denies_plain_name_access(&holder, endpoint) => {
-                AccessWithdrawal::NameTaken
+            Some(Err(_)) => Some(AccessWithdrawal::CredentialDeleted),
+            Some(Ok(holder)) if !holder.grant.covers(endpoint) => {
+                Some(AccessWithdrawal::TokenOutdated)
             }
-            Some(Ok(holder)) if registry.suspends_plain_names(&holder) => {
-                AccessWithdrawal::TenantSuspended
-            }
-            _ if registry.is_endpoint_suspended(endpoint) => AccessWithdrawal::TenantSuspended,
-            Some(Ok(_)) | None => return,
+            Some(Ok(holder)) => plain_name_loss(registry, &holder, endpoint),
+            None => None,
         };
-        cx.conns.with_agent(cx.io, conn, |agent, now| agent.withdraw_access(now, withdrawal));
+        let suspension =
+            registry.is_endpoint_suspended(endpoint).then_some(AccessWithdrawal::TenantSuspended);
+        if let Some(withdrawal) = withdrawal.or(suspension) {
+            cx.conns.with_agent(cx.io, conn, |agent, now| agent.withdraw_access(now, withdrawal));
+        }
     }
 
     fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: AccessWithdrawal) {
@@ -194,6 +195,31 @@ impl Authorizer {
                 cx.io.actions.push_back(ToControlPlane::Revoked(revocation).send());
             }
         }
+    }
+}
+
+/// Closes the tunnels whose plain names a new tenant has taken, or whose own tenant is suspended.
+/// The change is confirmed before their tokens have been verified again.
+fn close_lost_plain_names(cx: &mut Context<'_>, registry: &Registry) {
+    for conn in cx.conns.all_ids() {
+        let credentials = cx.conns.agent(conn).and_then(AgentConnection::credentials);
+        let Some((endpoint, _, access)) = credentials else { continue };
+        if let Some(withdrawal) = plain_name_loss(registry, access.principal(), endpoint) {
+            cx.conns.with_agent(cx.io, conn, |agent, now| agent.withdraw_access(now, withdrawal));
+        }
+    }
+}
+
+/// Returns why a credential with plain names may no longer serve `endpoint`, if it may not.
+fn plain_name_loss(
+    registry: &Registry,
+    holder: &Principal,
+    endpoint: &EndpointId,
+) -> Option<AccessWithdrawal> {
+    if registry.denies_plain_name_access(holder, endpoint) {
+        Some(AccessWithdrawal::NameTaken)
+    } else {
+        registry.suspends_plain_names(holder).then_some(AccessWithdrawal::TenantSuspended)
     }
 }
 
