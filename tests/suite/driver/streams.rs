@@ -4,8 +4,10 @@
 use crate::driver::kit::alarms::{Alarms, NEVER, PAST};
 use crate::driver::kit::script::{End, Order, Saw, Script, halt, unlisten};
 use crate::driver::kit::{PATIENCE, Seen, Way, client, drive, drive_at, movers, reset, script};
-use pico_core::host::{Fault, Port};
+use pico_core::host::{Address, Fault, Port};
 use pico_core::id::WorkerId;
+use pico_io::driver::{DriverConfig, mail::Mailboxes, process::Threads};
+use pico_io::sys::clock::Clock;
 use pico_shell::Platform;
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -35,6 +37,7 @@ pico_support::on_each_platform!(
     connection_burst_on_one_port_does_not_starve_another_port,
     a_port_in_use_is_an_error,
     stopped_worker_closes_its_connections,
+    panic_on_one_thread_stops_the_other_state_machines,
 );
 
 fn bytes_are_echoed_intact<P: Platform>() {
@@ -340,6 +343,20 @@ fn stopped_worker_closes_its_connections<P: Platform>() {
     drop(echo);
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
     assert!(std::net::TcpStream::connect(address).is_err());
+}
+
+fn panic_on_one_thread_stops_the_other_state_machines<P: Platform>() {
+    let mailboxes = Mailboxes::new(2);
+    let mut threads = Threads::default();
+    let workers = [0, 1].map(|id| Address::Worker(WorkerId(id)));
+    for me in workers {
+        let config = DriverConfig::plain(Clock::start(), &mailboxes, me);
+        let make = || Script::new(b"", End::Not, channel().0);
+        threads.spawn::<P, Script>("worker", config, make, |_| ()).unwrap();
+    }
+    // The host panics, because the other ends of these channels are closed.
+    mailboxes.send(workers[0], Order::Unlisten { halted: channel().0, resumed: channel().1 });
+    assert!(threads.join().is_err());
 }
 
 /// Sends `total` bytes while concurrently reading and checking the echo, up to `gulp` bytes per

@@ -190,6 +190,11 @@ impl<P: Platform, H: Host> Future for Driver<P, H> {
 
 impl<P: Platform, H: Host> Drop for Driver<P, H> {
     fn drop(&mut self) {
+        // A program that embeds Pico may unwind. The other state machines depend on this one: a node
+        // without a worker would remain a member, and one without its control plane could not drain.
+        if std::thread::panicking() {
+            self.sockets.messages.mailboxes.abort();
+        }
         self.sockets.messages.close();
         self.sockets.ready.take_ready(Waker::noop(), &mut self.sources);
     }
