@@ -50,7 +50,8 @@ impl Query for ExplainQuery {
             }
         }
         part.nodes.insert(cx.node_name.into(), answers);
-        part.agents = AgentAccess::gather(node, |key| Some(&key.id) == endpoint.as_ref());
+        let keys = endpoint.as_ref().map(RouteKey::for_all_protocols);
+        part.agents = AgentAccess::gather_keys(node, keys.iter().flatten());
     }
 
     fn merge(&self, part: &mut Part, other: Part) {

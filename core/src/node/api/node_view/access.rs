@@ -105,18 +105,17 @@ impl<'a> EffectiveAccess<'a> {
         self.agents.outranked_keys()
     }
 
-    /// Iterates over the endpoints for which a local agent that gets calls has restrictions.
+    /// Returns the restrictions of an endpoint's local agents that get calls, if they have any.
     pub(in crate::node) fn local_agent_restrictions(
         self,
-    ) -> impl Iterator<Item = (&'a RouteKey, AgentRestrictions)> {
-        self.agents.declared_keys().filter_map(move |key| {
-            let targets = self.routes.upstreams(key).iter().map(|upstream| upstream.place);
-            let agents = targets
-                .filter(|target| !target.is_remote())
-                .map(|target| AgentRestrictions::of_agent(self.agents.agent_restrictions(target)))
-                .reduce(AgentRestrictions::merge)?;
-            (agents != AgentRestrictions::default()).then_some((key, agents))
-        })
+        key: &RouteKey,
+    ) -> Option<AgentRestrictions> {
+        let targets = self.routes.upstreams(key).iter().map(|upstream| upstream.place);
+        targets
+            .filter(|target| !target.is_remote())
+            .map(|target| AgentRestrictions::of_agent(self.agents.agent_restrictions(target)))
+            .reduce(AgentRestrictions::merge)
+            .filter(|agents| *agents != AgentRestrictions::default())
     }
 
     /// Returns whether an agent that gets calls requires credentials.

@@ -47,11 +47,19 @@ impl AgentAccess {
         node: &NodeView<'_>,
         is_wanted: impl Fn(&RouteKey) -> bool,
     ) -> Self {
+        let keys = node.access().agents.declared_keys();
+        Self::gather_keys(node, keys.filter(|key| is_wanted(key)))
+    }
+
+    /// Collects the restrictions of this node's agents for `keys`, and visits no other endpoint.
+    pub(in crate::node) fn gather_keys<'k>(
+        node: &NodeView<'_>,
+        keys: impl Iterator<Item = &'k RouteKey>,
+    ) -> Self {
         let instance = node.config.instance_id.0;
         let mut access = Self::default();
-        for (key, agents) in
-            node.access().local_agent_restrictions().filter(|(key, _)| is_wanted(key))
-        {
+        for key in keys {
+            let Some(agents) = node.access().local_agent_restrictions(key) else { continue };
             if access.endpoints.len() >= part_endpoint_limit(node) {
                 return access;
             }
