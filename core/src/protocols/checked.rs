@@ -13,11 +13,6 @@ pub(crate) fn mark(fields: &mut Fields, is_checked: bool) {
     fields.push(CHECKED_HEADER.as_bytes(), if is_checked { b"1" } else { b"0" });
 }
 
-/// Replaces the mark of a call with that of an unchecked call.
-pub(crate) fn revoke(fields: &mut Fields) {
-    fields.set(CHECKED_HEADER.as_bytes(), b"0");
-}
-
 /// Returns the mark, if there is one. An unknown value counts as unchecked.
 pub(crate) fn read(fields: &Fields) -> Option<bool> {
     fields.get(CHECKED_HEADER).map(|value| value == b"1")

@@ -6,7 +6,6 @@
 //! holds the advertisements of local tunnels and of other nodes alike.
 
 use super::distance::AgentDistance;
-use super::key::Protocol;
 use crate::basics::prelude::*;
 use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{Declaration, Protection, Restriction, SharingTerms};
@@ -51,8 +50,6 @@ pub struct Advertisement {
     pub(crate) distance: AgentDistance,
     /// The widest declaration of the agents (`spec/precedence.md`).
     pub(crate) declaration: Option<Declaration>,
-    /// Whether a node with a declaration also has a tunnel without one, which can be outranked.
-    pub(crate) has_undeclared: bool,
     /// The strongest protection of a node's agents, or `Unspecified` if the node only has outranked
     /// agents (`spec/precedence.md`). Precedence determines it, so a single tunnel has none.
     pub(crate) protection: Option<Protection>,
@@ -140,17 +137,10 @@ impl Advertisement {
             is_moving: state.is_moving,
             distance: state.distance,
             declaration: state.declaration,
-            has_undeclared: false,
             has_colleagues: state.has_colleagues,
             protection: None,
             roles: role.is_special().then_some(roles),
         }
-    }
-
-    /// Returns whether the declaration lets an agent serve calls that no rule grants.
-    pub(crate) fn admits_unchecked(self, protocol: Protocol) -> bool {
-        let is_http = protocol == Protocol::Http;
-        self.declaration.is_some_and(|declared| declared.admits_unchecked(is_http))
     }
 
     /// Combines the advertisements of a node's serving `tunnels` for an endpoint.
@@ -256,7 +246,6 @@ mod tests {
             is_moving: false,
             distance: AgentDistance(4),
             declaration: Some(Declaration::Public),
-            has_undeclared: false,
             has_colleagues: false,
             protection: None,
             roles: None,

@@ -14,7 +14,6 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::node::api::admin;
 use crate::node::connections::admit::{Admission, AdmittedRegistration};
 use crate::node::connections::check::{Check, Decision};
-use crate::node::connections::declarations::Declarations;
 use crate::node::message::{CallId, PendingCall};
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
@@ -138,8 +137,7 @@ pub(in crate::node) trait Connection {
     fn on_decision(&mut self, _now: Instant, _decision: &Decision) {}
 
     /// Ends the calls that the current snapshot no longer admits, and returns their number.
-    /// Records the declarations on which the other calls now depend.
-    fn recheck_access(&mut self, _now: Instant, _declarations: &mut Declarations) -> usize {
+    fn recheck_access(&mut self, _now: Instant) -> usize {
         0
     }
 

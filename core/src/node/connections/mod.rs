@@ -6,7 +6,6 @@ pub(crate) mod admit;
 pub(super) mod check;
 pub(super) mod client;
 pub(super) mod connection;
-pub(super) mod declarations;
 pub(super) mod history;
 pub(super) mod shortcuts;
 pub(super) mod tunnel;

@@ -8,8 +8,6 @@ use super::io::Io;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::node::connections::declarations::Declarations;
-use crate::routing::Routes;
 
 /// The progress of a worker in checking its clients against the latest snapshot.
 #[derive(Default, Debug)]
@@ -22,21 +20,12 @@ pub(super) struct Rechecks {
     /// reaching the last connections.
     needs_pass: bool,
     next_batch: Option<Instant>,
-    declarations: Declarations,
 }
 
 impl Rechecks {
     /// Records that some calls may have lost their access.
     pub(super) const fn request_pass(&mut self) {
         self.needs_pass = true;
-    }
-
-    /// Requests a pass if the new `routes` lack a declaration on which a call depends. Returns
-    /// whether they do.
-    pub(super) fn on_routes(&mut self, routes: &Routes) -> bool {
-        let is_withdrawn = self.declarations.remove_withdrawn(routes);
-        self.needs_pass |= is_withdrawn;
-        is_withdrawn
     }
 
     /// Checks the next connections, unless the pause after a batch still lasts. Returns the serial
@@ -53,7 +42,6 @@ impl Rechecks {
             });
             self.remaining = clients.map(|(conn, _)| conn).collect();
             self.pass_serial = snapshot.registry.serial;
-            self.declarations = Declarations::default();
         }
         let mut cost = 0;
         while cost < BATCH_COST_MAX
@@ -62,15 +50,14 @@ impl Rechecks {
             let Some(entry) = conns.get_mut(conn) else { continue };
             let connection = entry.refreshed_connection(io);
             cost += connection.calls_in_flight().max(1);
-            let ended = connection.recheck_access(now, &mut self.declarations);
+            let ended = connection.recheck_access(now);
             if ended > 0 {
                 cost += ended * ENDED_CALL_COST;
                 conns.mark_dirty(conn);
             }
         }
         if self.remaining.is_empty() && !self.needs_pass {
-            self.remaining = Vec::new();
-            self.next_batch = None;
+            *self = Self::default();
             return Some(snapshot.registry.serial);
         }
         self.next_batch = Some(now + BATCH_INTERVAL);

@@ -43,9 +43,6 @@ impl Worker {
         self.io.routes = Arc::clone(&routes);
         self.io.routes_serial += 1;
         self.router.set_routes(routes);
-        if self.rechecks.on_routes(&self.io.routes) {
-            self.recheck_calls();
-        }
     }
 
     /// Replaces the configuration for all future requests, also on open connections.

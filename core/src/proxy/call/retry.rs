@@ -6,8 +6,8 @@ use crate::basics::prelude::*;
 use crate::basics::reason::{Reason, Retry};
 use crate::basics::time::Instant;
 use crate::protocols::head::RequestHead;
+use crate::protocols::replica;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::protocols::{checked, replica};
 use crate::routing::{FailedAttempt, Failure, HEADER, Target};
 
 /// A failed attempt: the target and the reset that ended the call there.
@@ -169,13 +169,6 @@ impl Call {
         self.refusing_targets.extend(refusals);
     }
 
-    /// Lets only declared agents accept further attempts, because the call has lost its grant.
-    pub(crate) fn mark_retries_unchecked(&mut self) {
-        if let Some((_, head)) = &mut self.retry_request {
-            checked::revoke(&mut head.fields);
-        }
-    }
-
     /// Returns the request and the target of the current attempt, until its response starts. An
     /// attempt to resume a connection has neither a path nor a route.
     pub(crate) fn attempt(&self) -> Option<(&RequestHead, Target)> {
@@ -226,38 +219,6 @@ const REFUSALS_MAX: u8 = 3;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocols::head::Fields;
-    use crate::proxy::call::{Record, RoutingResult};
-    use crate::routing::LoadTag;
-    use http::Method;
-
-    #[test]
-    fn retry_of_a_call_that_has_lost_its_grant_is_unchecked() {
-        let now = Instant::ZERO;
-        let out = &mut VecDeque::new();
-        let target = Target::Node(InstanceId(1));
-        let mut head = RequestHead::new(Method::GET, b"/", Fields::new());
-        checked::mark(&mut head.fields, true);
-        let routed = RoutingResult {
-            target,
-            bypassed_node: None,
-            load_tag: LoadTag::default(),
-            replaces: None,
-            endpoint: "shop".parse().unwrap(),
-            head,
-        };
-        let record = Record::new(now, String::new(), Some(Method::GET));
-        let mut call = Call::new(Caller::Client(Duration::from_secs(1)), true, false, 1024, record);
-        call.begin(now, routed.endpoint.clone(), routed.head.clone(), true, out);
-        assert!(call.on_routed(now, Ok(routed), out));
-
-        call.mark_retries_unchecked();
-        out.clear();
-        let reset = Reset { reason: Reason::UpstreamLost, started: false };
-        call.on_attempt_failed(now, target, reset, out);
-        let Some(Action::Route { head, .. }) = out.pop_back() else { panic!("no retry") };
-        assert_eq!(checked::read(&head.fields), Some(false));
-    }
 
     #[test]
     fn request_that_may_have_run_is_never_reported_as_unprocessed() {

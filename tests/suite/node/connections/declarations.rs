@@ -199,36 +199,6 @@ fn deleting_a_grant_ends_its_calls() {
 }
 
 #[test]
-fn call_outlasts_its_grant_until_its_agent_withdraws_the_declaration() {
-    for (nodes, flag) in [(1, "public"), (2, "public"), (2, "office")] {
-        let site = &mut Deployment::new(nodes);
-        let agent = site.start(listener("acme-a", flag));
-        site.ok("PUT /rules/acme-a", r#"{"networks": "192.0.2.0/24"}"#);
-        let waiting = site.open(OFFICE, "GET acme-a/wait", "");
-        site.ok("DELETE /rules/acme-a?confirm=true", "");
-        site.pass(Duration::from_secs(1));
-        assert_eq!(site.cluster.nodes[site.entry].text(waiting), "", "{nodes} {flag}");
-        site.reload(agent, listener("acme-a", ""));
-        site.pass(Duration::from_secs(3));
-        assert_eq!(status(&site.cluster.nodes[site.entry].text(waiting)), 403, "{nodes} {flag}");
-    }
-}
-
-#[test]
-fn public_replica_keeps_no_call_of_an_undeclared_agent_open() {
-    for nodes in [1, 2] {
-        let site = &mut Deployment::new(nodes);
-        site.start(listener("acme-a", ""));
-        site.ok("PUT /rules/acme-a", r#"{"access": "public"}"#);
-        let waiting = site.open(OFFICE, "GET acme-a/wait", "");
-        site.start(listener("acme-a", "public"));
-        assert_eq!(site.cluster.nodes[site.entry].text(waiting), "", "{nodes}");
-        site.ok("DELETE /rules/acme-a?confirm=true", "");
-        assert_eq!(status(&site.cluster.nodes[site.entry].text(waiting)), 403, "{nodes}");
-    }
-}
-
-#[test]
 fn public_agent_does_not_return_after_a_protected_one() {
     let site = &mut Deployment::new(1);
     site.start(listener("acme-a", "public"));

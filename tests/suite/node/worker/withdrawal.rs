@@ -62,8 +62,8 @@ fn websocket_stays_open_exactly_if_the_new_rule_admits_it() {
             (json!({"users": ["bob:x"], "public-paths": path}), true),
             (json!({"allow": "ann@example.com"}), false),
             (json!({"access": "public", "deny-networks": "192.0.2.8"}), true),
-            // The agent is public.
-            (json!({"deny-networks": "192.0.2.8"}), true),
+            // The entry node does not know whether the agent is public.
+            (json!({"deny-networks": "192.0.2.8"}), false),
             (json!({"access": "public", "deny-networks": "192.0.2.7"}), false),
             (json!({"networks": "192.0.2.0/24", "methods": "GET", "paths": path}), true),
             (json!({"networks": "10.0.0.0/8"}), false),

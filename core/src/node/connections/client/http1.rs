@@ -18,7 +18,6 @@ use crate::interface::host::{Event, Port};
 use crate::node::connections::admit::Admission;
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
-use crate::node::connections::declarations::Declarations;
 use crate::protocols::http1::server as http1;
 use crate::protocols::http2::PREFACE;
 use crate::protocols::rpc::StreamEvent;
@@ -396,10 +395,9 @@ impl Connection for Http1Connection {
         }
     }
 
-    fn recheck_access(&mut self, now: Instant, declarations: &mut Declarations) -> usize {
+    fn recheck_access(&mut self, now: Instant) -> usize {
         self.client.clock.advance(now);
-        let has_ended =
-            !self.closed && self.exchange.recheck_access(&mut self.client, declarations);
+        let has_ended = !self.closed && self.exchange.recheck_access(&mut self.client);
         if has_ended {
             self.pump();
         }

@@ -18,7 +18,6 @@ use crate::interface::resource_limit::ResourceLimit;
 use crate::node::connections::admit::Admission;
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Action, Connection, Inactivity, Role, ShutdownStep};
-use crate::node::connections::declarations::Declarations;
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2::{BufferedBody, StreamId, Violation, server as http2};
 use crate::protocols::rpc::StreamEvent;
@@ -353,11 +352,11 @@ impl Connection for Http2Connection {
         used.into_iter().collect()
     }
 
-    fn recheck_access(&mut self, now: Instant, declarations: &mut Declarations) -> usize {
+    fn recheck_access(&mut self, now: Instant) -> usize {
         self.client.clock.advance(now);
         let mut ended = 0;
         self.with_all_exchanges(|exchange, client| {
-            ended += usize::from(exchange.recheck_access(client, declarations));
+            ended += usize::from(exchange.recheck_access(client));
         });
         if ended > 0 {
             self.pump();

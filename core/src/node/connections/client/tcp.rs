@@ -21,7 +21,6 @@ use crate::interface::log_event::LogEvent;
 use crate::node::connections::admit::{Admission, ConnectMethod};
 use crate::node::connections::check::Decision;
 use crate::node::connections::connection::{Action, Connection, Role, ShutdownStep};
-use crate::node::connections::declarations::Declarations;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::put_response;
 use crate::protocols::http1::server::{self as http1, Request};
@@ -515,7 +514,7 @@ impl Connection for TcpConnection {
         self.with_exchange(now, |exchange, client| exchange.resume(client, decision));
     }
 
-    fn recheck_access(&mut self, now: Instant, declarations: &mut Declarations) -> usize {
+    fn recheck_access(&mut self, now: Instant) -> usize {
         self.client.clock.advance(now);
         if self.is_closed() {
             return 0;
@@ -523,7 +522,7 @@ impl Connection for TcpConnection {
         let snapshot = &self.client.admission.snapshot;
         if self.entrance.take_if(|entrance| entrance.is_withdrawn(snapshot)).is_some() {
             self.abort(Reason::Forbidden);
-        } else if !self.exchange.recheck_access(&mut self.client, declarations) {
+        } else if !self.exchange.recheck_access(&mut self.client) {
             return 0;
         }
         self.pump();

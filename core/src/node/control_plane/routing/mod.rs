@@ -467,10 +467,7 @@ impl Routing {
     /// Updates this node's directory after a change of its tunnels for an endpoint.
     fn advertise(&mut self, now: Instant, key: &RouteKey) {
         let tunnels = count_local(self.routes().upstreams(key));
-        let mut advertisement =
-            self.table.own_advertisement(key, self.precedence.own_protection(key));
-        advertisement.has_undeclared = advertisement.admits_unchecked(key.protocol)
-            && self.precedence.has_undeclared_tunnel(key, self.table.routes());
+        let advertisement = self.table.own_advertisement(key, self.precedence.own_protection(key));
         let entries = [
             DirectoryEntry::Route(key.clone(), tunnels),
             DirectoryEntry::Advertisement(key.clone(), advertisement),

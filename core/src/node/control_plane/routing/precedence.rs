@@ -13,9 +13,7 @@ use crate::node::message::ToWorker;
 use crate::node::model::directory_entry::DirectoryEntry;
 use crate::protocols::agent_run::AgentRun;
 use crate::protocols::protection::{AccessReport, Protection, REPORTED_NODES_MAX, Restriction};
-use crate::routing::{
-    Advertisement, EndpointId, Protocol, RouteChange, RouteKey, Routes, Target, TunnelState,
-};
+use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, Target, TunnelState};
 
 /// The protection of the cluster's agents, and the targets that are outranked as a result.
 #[derive(Default, Debug)]
@@ -246,14 +244,6 @@ impl Precedence {
 
     pub(super) fn own_protection(&self, key: &RouteKey) -> Option<Protection> {
         self.own_protection.get(key).copied()
-    }
-
-    /// Returns whether an endpoint has a local tunnel whose declaration admits no unchecked calls.
-    pub(super) fn has_undeclared_tunnel(&self, key: &RouteKey, routes: &Routes) -> bool {
-        self.targets(key, routes).into_iter().any(|(target, _)| {
-            let tunnel = self.state(target).map(Advertisement::of_tunnel).unwrap_or_default();
-            !target.is_remote() && !tunnel.admits_unchecked(key.protocol)
-        })
     }
 
     pub(super) fn is_outranked(&self, key: &RouteKey, target: Target) -> bool {

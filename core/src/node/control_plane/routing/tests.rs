@@ -3,7 +3,7 @@ use crate::basics::id::{ConnIds, Side};
 use crate::cluster::gossip::directory::{Op, Replica, RingLimits};
 use crate::interface::log_event::EjectionCause;
 use crate::node::model::directory_entry::DirectoryDecoder;
-use crate::protocols::protection::{Declaration, Protection};
+use crate::protocols::protection::Protection;
 use crate::routing::AgentState;
 
 /// The routing of a node with one worker and one endpoint.
@@ -99,25 +99,6 @@ fn node_whose_protection_has_not_arrived_is_not_reported_as_an_open_agent() {
     assert_eq!(node.routing.outranked_keys().count(), 0);
     node.connect(Protection::Yield);
     assert_eq!(node.routing.outranked_keys().count(), 1);
-}
-
-#[test]
-fn tcp_tunnel_with_only_an_allowlist_is_advertised_as_undeclared() {
-    let mut node = Node::new();
-    let key: RouteKey = "~tcp~db".parse().unwrap();
-    for (declaration, expected) in [(Declaration::Public, false), (Declaration::Networks, true)] {
-        let target = Target::Tunnel { worker: WorkerId(0), conn: node.conns.issue() };
-        let state = TunnelState { declaration: Some(declaration), ..TunnelState::default() };
-        let change = RouteChange { key: key.clone(), target, weight: Some(1) };
-        let actions = node.run(|routing, cx| {
-            routing.on_tunnel_state(cx, &key, target, &state);
-            routing.on_local_upstream(cx, &change);
-        });
-        let has_undeclared = actions.iter().any(|action| {
-            matches!(action, Action::Advertise(DirectoryEntry::Advertisement(_, entry)) if entry.has_undeclared)
-        });
-        assert_eq!(has_undeclared, expected, "{declaration:?}");
-    }
 }
 
 fn all_orders<T: Copy>([a, b, c]: [T; 3]) -> [[T; 3]; 6] {

@@ -63,11 +63,6 @@ const FIELDS: &[Field] = &[
         },
     },
     Field {
-        prefix: "~un.",
-        write: |from| from.has_undeclared.into(),
-        read: |to, weight| to.has_undeclared = weight > 0,
-    },
-    Field {
         prefix: "~ro.",
         write: |from| encode_as_weight(&ROLES, from.roles),
         read: |to, weight| to.roles = decode_weight(&ROLES, weight, Some(Roles::WithPrimary)),
@@ -278,7 +273,6 @@ mod tests {
             (declaration(Declaration::Networks), "~to.a", 1),
             (declaration(Declaration::Public), "~to.a", 2),
             (declaration(Declaration::PortWithNetworks), "~to.a", 3),
-            (entry("a", |to| to.has_undeclared = true), "~un.a", 1),
             (entry("a", |to| to.roles = Some(Roles::OnlyStandby)), "~ro.a", 2),
         ] {
             let mut written = ops(&entry);

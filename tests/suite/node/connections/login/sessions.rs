@@ -311,8 +311,8 @@ fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
         (Some(Authentication::Token), true, false),
         (None, true, false),
         (Some(Authentication::Public), true, true),
-        // The agent is public.
-        (None, false, true),
+        // The entry node does not know whether the agent is public.
+        (None, false, false),
     ] {
         let case = format!("{access:?} {requires_tokens}");
         let mut world = if requires_tokens { World::with(require_tokens) } else { World::new() };

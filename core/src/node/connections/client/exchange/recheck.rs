@@ -8,7 +8,6 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::node::connections::admit::Refusal;
 use crate::node::connections::client::Client;
-use crate::node::connections::declarations::Declarations;
 use crate::node::model::login::Error;
 use crate::routing::EndpointId;
 
@@ -17,7 +16,6 @@ impl Exchange {
     pub(in crate::node::connections::client) fn recheck_access(
         &mut self,
         client: &mut Client,
-        declarations: &mut Declarations,
     ) -> bool {
         // `start_verified_call` checks such a request once its credentials are known.
         if self.request.suspended.is_some() {
@@ -38,21 +36,8 @@ impl Exchange {
         }
         let rule = client.admission.rule(&key.id, self.request.connect_method.is_some());
         let rule = rule.as_ref();
-        let context = self.recheck_context(client, rule);
-        let mut result = admitted.recheck(rule, context);
-        let has_lost_grant = matches!(result, Err(Withdrawal::Grant));
-        if has_lost_grant
-            && let Some(target) = call.record.target.filter(|_| call.is_in_flight())
-            && let Some(routes) = client.admission.routes.upgrade()
-            && declarations.depend_on(&routes, key, target)
-        {
-            result = admitted.recheck(rule, RecheckContext { requires_grant: false, ..context });
-        }
-        let Err(cause) = result else {
+        let Err(cause) = admitted.recheck(rule, self.recheck_context(client, rule)) else {
             self.request.is_restricted |= rule.is_some_and(EffectiveRule::has_private_allowlist);
-            if has_lost_grant && let Some(call) = &mut self.request.call {
-                call.mark_retries_unchecked();
-            }
             return false;
         };
         let endpoint = key.id.clone();
@@ -62,8 +47,7 @@ impl Exchange {
 
     /// Starts a call that has waited for its credentials, while the rules may have changed.
     pub(super) fn start_verified_call(&mut self, client: &mut Client, call: UnadmittedCall) {
-        // The call has no target yet, so it cannot depend on a declaration.
-        if !self.recheck_access(client, &mut Declarations::default()) {
+        if !self.recheck_access(client) {
             self.start_call(client, call);
         }
     }
