@@ -1,5 +1,6 @@
 //! Deterministic request plans, which client and service derive independently from the same seed.
 
+use super::lifetime::Lifetimes;
 use super::pace::Pace;
 use crate::case::{Kind, Load};
 use crate::draw::Draw as _;
@@ -141,6 +142,11 @@ impl Plan {
         if let Some(time) = load.response_time {
             plan.think = time.0;
         }
+        if load.sessions {
+            plan.kinds.insert(Kind::Upgrade);
+            plan.accept_upgrade(&mut seed.fork("session").into_rng(), body_bytes);
+            return plan;
+        }
         if plan.endpoint < load.greedy_endpoints {
             plan.kinds.insert(Kind::ServiceHangs);
             return plan;
@@ -274,11 +280,16 @@ impl Plan {
 
     fn upgrade(&mut self, rng: &mut Rng, most: usize) {
         self.refuses = rng.chance(1, 6);
-        self.method = "GET";
         if self.refuses {
+            self.method = "GET";
             self.request = Body { len: 0, chunked: false, ..self.request };
-            return;
+        } else {
+            self.accept_upgrade(rng, most);
         }
+    }
+
+    fn accept_upgrade(&mut self, rng: &mut Rng, most: usize) {
+        self.method = "GET";
         (self.request, self.response) = (Body::upgraded(rng, most), Body::upgraded(rng, most));
         self.status = 101;
         self.eager = rng.chance(1, 4);
@@ -291,6 +302,20 @@ impl Plan {
             let pause = rng.span(pause, Duration::from_secs(6));
             self.response.len = self.response.len.max(parts);
             self.response.pace = Pace::new(self.response.len.div_ceil(parts), pause);
+        }
+    }
+
+    /// Makes an upgraded connection or an event stream long-lived, unless it is planned to fail.
+    pub(super) fn prolong(&mut self, lifetimes: Lifetimes) {
+        if self.kinds.iter().any(|kind| kind.is_failure()) {
+            return;
+        }
+        let (len, pace) = (lifetimes.bytes(self.id), Lifetimes::PACE);
+        if self.is_upgrade() {
+            self.request = Body { len, pace, ..self.request };
+        }
+        if self.is_upgrade() || self.is(Kind::Events) {
+            self.response = Body { len, pace, ..self.response };
         }
     }
 

@@ -1,5 +1,6 @@
 //! Provides the plan (script) of each request, and assigns requests to clients.
 
+use super::lifetime::Lifetimes;
 use super::plan::Plan;
 use crate::case::Load;
 use crate::rules::Visitor;
@@ -23,6 +24,8 @@ pub struct Workload {
     pub load: Arc<Load>,
     /// Whether the nodes have endpoint rules, so that some requests use custom domains and passwords.
     pub has_rules: bool,
+    /// How long upgraded connections and event streams stay open, if they are long-lived.
+    pub lifetimes: Option<Lifetimes>,
     /// Cache of plans. Client, service and most invariant checkers need each plan, and generating
     /// one is expensive.
     plans: Rc<RefCell<BTreeMap<u64, Rc<Plan>>>>,
@@ -36,6 +39,7 @@ impl Workload {
             endpoints: endpoints.into(),
             load: Arc::new(load),
             has_rules: false,
+            lifetimes: None,
             plans: Rc::default(),
         }
     }
@@ -43,7 +47,10 @@ impl Workload {
     /// Returns the plan for request `id`.
     pub fn plan(&self, id: u64) -> Rc<Plan> {
         let draw = || {
-            let plan = Plan::of(&self.seed, id, &self.load, self.endpoints.len());
+            let mut plan = Plan::of(&self.seed, id, &self.load, self.endpoints.len());
+            if let Some(lifetimes) = self.lifetimes {
+                plan.prolong(lifetimes);
+            }
             let visitor = self.visitor(id);
             let uses_domain = visitor.uses_domain && !plan.by_header;
             Rc::new(Plan { visitor: Visitor { uses_domain, ..visitor }, ..plan })

@@ -1,6 +1,6 @@
 //! Cases that describe an operator's deployment: their defaults, and the standard failures.
 
-use super::{Case, Config, Fault, Link, Load, Member, Role, Shape, Span, Traffic};
+use super::{Case, Config, Fault, Link, Load, Member, Role, Shape, Span, TcpWay, Traffic};
 use crate::explain::describe;
 use core::time::Duration;
 use pico_core::Seed;
@@ -17,7 +17,7 @@ pub enum StandardFailure {
     PowerLoss,
     /// For 30 s, a node can reach neither the other nodes nor the agents
     Partition,
-    /// The nodes restart gracefully, one at a time
+    /// The nodes restart gracefully, one at a time. A single server restarts as under systemd
     RollingRestart,
     /// The nodes, agents, services and load balancer of a zone have no power for 30 s
     ZoneLoss,
@@ -66,7 +66,7 @@ impl StandardFailure {
                 // A drain can take the whole grace period, and the node must then rejoin.
                 let apart = shape.grace_period.0 + REJOIN;
                 lasts = apart * u32::try_from(shape.nodes).unwrap_or(u32::MAX);
-                let back = Some(Span::secs(1));
+                let back = Some(if shape.nodes == 1 { SYSTEMD_RESTART } else { Span::secs(1) });
                 vec![Fault::Stop { who: "nodes".into(), at, back, apart: Some(Span(apart)) }]
             }
             Self::ZoneLoss => {
@@ -90,6 +90,40 @@ impl StandardFailure {
     }
 }
 
+/// The long-lived connections that can replace the load of a case.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Sessions {
+    /// WebSocket connections to an HTTP service
+    Websocket,
+    /// TCP connections through pico forward, such as those of SSH
+    Forward,
+}
+
+impl Sessions {
+    /// Returns the name on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Websocket => "websocket",
+            Self::Forward => "forward",
+        }
+    }
+
+    /// Replaces the load of a case with sessions, which open when the load would start.
+    pub fn apply(self, case: &mut Case) {
+        case.fill_load();
+        let requests = SESSIONS.max(case.shape.clients as u64);
+        case.load = Load { requests, sessions: true, ..Case::deployment().load };
+        let is_forwarded = self == Self::Forward;
+        let shape = &mut case.shape;
+        shape.tcp = is_forwarded;
+        shape.forwarders = is_forwarded;
+        shape.tcp_ways = is_forwarded.then_some(TcpWay::Websocket).into_iter().collect();
+        shape.http2 = false;
+        shape.private = false;
+        shape.proxy_protocol = false;
+    }
+}
+
 impl Case {
     /// Returns the defaults of a case that describes a deployment: a small cluster in three zones,
     /// under a steady load of plain requests.
@@ -99,7 +133,7 @@ impl Case {
             shape: Shape {
                 nodes: 3,
                 zones: 3,
-                agents: 2,
+                agents: 1,
                 endpoints: 1,
                 history: true,
                 production_order: true,
@@ -125,6 +159,17 @@ impl Case {
     /// timeouts, and only the invariants that are independent of timing and topology apply.
     pub const fn is_deployment(&self) -> bool {
         self.config.is_some()
+    }
+
+    /// Returns whether the load consists of sessions or TCP connections, instead of requests.
+    pub const fn has_connections(&self) -> bool {
+        self.shape.tcp || self.load.sessions
+    }
+
+    /// Returns whether a node keeps its listening sockets if it stops gracefully and starts again
+    /// after the delay `back`. The single server of a deployment does, as under systemd.
+    pub fn keeps_sockets(&self, back: Option<Span>) -> bool {
+        self.is_deployment() && self.shape.nodes == 1 && back.is_some_and(|back| back <= RESTART)
     }
 
     /// Returns whether the case is a deployment whose load lasts for as long as its faults need.
@@ -154,6 +199,9 @@ impl Case {
                  remove load.requests",
                 self.heal
             ));
+        }
+        if self.load.sessions {
+            return Ok(());
         }
         let per_client = self.load.requests.div_ceil(self.shape.clients as u64);
         let lasts = self.load.every.0.saturating_mul(per_client.try_into().unwrap_or(u32::MAX));
@@ -198,7 +246,7 @@ impl Case {
                 "a run needs 1 to {REQUESTS_MAX} requests, but load.every yields {requests}"
             ))
         } else if self.shape.endpoints > self.shape.agents {
-            Err("shape.endpoints must not exceed shape.agents, because each agent serves one"
+            Err("shape.endpoints must not exceed shape.agents (--agents), because each agent serves one"
                 .into())
         } else {
             Ok(())
@@ -212,6 +260,10 @@ const LEAD: Duration = Duration::from_secs(5);
 const OUTAGE: Span = Span::secs(30);
 /// The time that a process supervisor takes to restart a node.
 const RESTART: Span = Span::secs(5);
+/// The time that `systemctl restart` takes from the exit of a server to its next start.
+const SYSTEMD_RESTART: Span = Span::millis(100);
+/// The number of sessions, which is enough to use every node of a small cluster.
+const SESSIONS: u64 = 12;
 /// The time that a restarted node gets to rejoin before the next node stops.
 const REJOIN: Duration = Duration::from_secs(15);
 /// The time for which the load continues after a failure has ended.

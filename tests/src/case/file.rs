@@ -94,8 +94,11 @@ impl Case {
         let rest = Self { faults: Vec::new(), ..self.clone() };
         let mut keys = difference(&rest.json(), &base.json()).unwrap_or_else(|| json!({}));
         keys["seed"] = self.seed.into();
-        if self.is_deployment() && keys.get("config").is_none() {
-            keys["config"] = json!({});
+        if self.is_deployment() {
+            keys["shape"]["agents"] = self.shape.agents.into();
+            if keys.get("config").is_none() {
+                keys["config"] = json!({});
+            }
         }
         // JSON would sort the keys of each fault, whose type should come first.
         let faults = BTreeMap::from([("faults", &self.faults)]);
@@ -154,7 +157,16 @@ impl Case {
         };
         let mut case = over(Self::deployment())?;
         case.shape.apply_layout();
-        // A key that contradicts the layout must remain, so that the check reports it.
+        // Up to version 0.1.6, the default was two agents. It still applies to the files that
+        // `shrink` wrote then, and to those that need a second agent.
+        let is_saved = given.get("seed").is_some() && given.get("config").is_some();
+        let shape = &case.shape;
+        let needs_two = shape.endpoints > 1 || shape.standby || shape.sticky;
+        if shape.layout.is_empty() && (is_saved || needs_two || case.check().is_err()) {
+            case.shape.agents = 2;
+        }
+        // The file has the last word. A key that contradicts the layout must remain, so that the
+        // check reports it.
         over(case)
     }
 
@@ -316,7 +328,7 @@ impl Case {
     }
 
     /// Returns the number of hosts in the largest group that a fault names.
-    pub(super) fn host_count(&self, fault: &Fault) -> usize {
+    pub(crate) fn host_count(&self, fault: &Fault) -> usize {
         let hosts = self.shape.hosts();
         let count =
             |who: &&str| hosts.iter().filter(|host| self.shape.selects(who, **host)).count();

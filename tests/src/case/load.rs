@@ -33,6 +33,9 @@ pub struct Load {
     pub small: Chance,
     /// The special behaviors that requests may have. Plain requests are always included.
     pub kinds: BTreeSet<Kind>,
+    /// Whether each request is a session, which stays open until `heal` and exchanges a message
+    /// every few seconds. It is a WebSocket or, with `shape.tcp`, a TCP connection.
+    pub sessions: bool,
     /// The number of greedy endpoints, starting with endpoint 0. Their services never respond, so
     /// their requests accumulate and hold whatever they share with other endpoints.
     pub greedy_endpoints: usize,
@@ -137,6 +140,7 @@ impl Default for Load {
             body_bytes: 200_000,
             small: Chance::NEVER,
             kinds: Kind::ALL.into_iter().collect(),
+            sessions: false,
             greedy_endpoints: 0,
             paused_endpoints: 0,
         }

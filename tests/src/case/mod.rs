@@ -7,6 +7,7 @@
 mod access;
 mod config;
 mod deployment;
+mod effect;
 mod expect;
 mod fault;
 mod file;
@@ -21,7 +22,7 @@ mod swarm;
 pub use access::{QUOTAS, TcpWay};
 pub(crate) use config::assignments;
 pub use config::{Config, KeyReport};
-pub use deployment::StandardFailure;
+pub use deployment::{Sessions, StandardFailure};
 pub use expect::Expect;
 pub use fault::{Answer, DiskFault, Fault, Intrusion, Traffic, Way};
 pub use file::CaseError;

@@ -96,7 +96,7 @@ pub fn checkers() -> Vec<Checker> {
             "streams",
             "a TCP connection reaches one service of its endpoint, and delivers its bytes \
              complete and in order or is reset",
-            at_rest(streams::check),
+            streams::check,
         ),
         Checker::new(
             29,

@@ -33,6 +33,5 @@ pub(crate) fn unmet_expectation(run: &Run) -> Option<Violation> {
     let description = "the results of the load are within the bounds that the case sets";
     let invariant = Invariant { number: EXPECTATION, name, description };
     let violation = Violation { invariant, ..Violation::new(run, details.join("; ")) };
-    // Only HTTP requests can be explained.
-    Some(if run.case.shape.tcp { violation } else { violation.of_request(id) })
+    Some(violation.of_request(id))
 }

@@ -3,11 +3,22 @@
 use super::{Violation, connections};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::Role;
-use crate::run::Run;
+use crate::run::{Phase, Run};
 use std::collections::BTreeSet;
 
-/// Checks the records of TCP clients and services when the run has come to rest.
+/// Checks the records of TCP clients and services when the run has come to rest. A deployment ends
+/// without a rest, and has no exemptions that could decide which resets are avoidable.
 pub(super) fn check(run: &Run) -> Result<(), Violation> {
+    if run.phase == Phase::Idle {
+        check_delivery(run).and_then(|()| check_failures(run))
+    } else if run.phase == Phase::Over && run.case.is_deployment() {
+        check_delivery(run)
+    } else {
+        Ok(())
+    }
+}
+
+fn check_delivery(run: &Run) -> Result<(), Violation> {
     let (plans, mut arrived) = (run.tcp_plans(), BTreeSet::new());
     for (member, peer) in run.tcp_peers(Role::Client).chain(run.tcp_peers(Role::Service)) {
         for record @ TcpRecord { id, outcome, .. } in peer.records() {
@@ -25,6 +36,10 @@ pub(super) fn check(run: &Run) -> Result<(), Violation> {
             return Err(Violation::new(run, detail).seen(format_args!("{record:?}, {plan:?}")));
         }
     }
+    Ok(())
+}
+
+fn check_failures(run: &Run) -> Result<(), Violation> {
     for connection in connections::all(run) {
         let TcpRecord { id, outcome, began, .. } = connection.client;
         let excuse = connection.excuse(run);

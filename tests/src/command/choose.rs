@@ -1,7 +1,7 @@
 //! The command-line options that select and modify a case.
 
 use super::{CommandError, Context};
-use crate::case::{Case, Expect, KeyReport, Span, StandardFailure, Swarm, assignments};
+use crate::case::{Case, Expect, KeyReport, Sessions, Span, StandardFailure, Swarm, assignments};
 use crate::scenario::{self, Scenario};
 use clap::Args;
 use core::ops::Range;
@@ -39,6 +39,9 @@ pub(super) struct CaseOptions {
     /// Replace the faults with a standard failure
     #[arg(long, value_name = "NAME", conflicts_with_all = ["faults", "lasts"])]
     pub(super) failure: Option<StandardFailure>,
+    /// Replace the load with connections that stay open until the faults have ended
+    #[arg(long, value_name = "KIND")]
+    pub(super) sessions: Option<Sessions>,
     /// Use the defaults of a deployment and the production timeouts, as --config does
     #[arg(long)]
     pub(super) deployment: bool,
@@ -48,6 +51,9 @@ pub(super) struct CaseOptions {
     /// The number of nodes [default: the case's; 3 for a cluster's --config; 1 to 16 for a bare seed]
     #[arg(long)]
     nodes: Option<usize>,
+    /// The number of agents [default: the case's; 1 for a deployment]
+    #[arg(long, conflicts_with = "gossip")]
+    agents: Option<usize>,
     /// Simulate only gossip, without agents or clients
     #[arg(long, help_heading = "Options for developers")]
     gossip: bool,
@@ -110,6 +116,9 @@ impl CaseOptions {
         if let Some(nodes) = self.nodes {
             case.set(&format!("shape.nodes={nodes}"))?;
         }
+        if let Some(agents) = self.agents {
+            case.set(&format!("shape.agents={agents}"))?;
+        }
         case.shape.gossip_only |= self.gossip;
         case.shape.production_order |= self.production_order;
         if self.tls && !case.shape.tls {
@@ -140,13 +149,40 @@ impl CaseOptions {
         for assignment in &self.sets {
             case.set(assignment)?;
         }
+        self.check_effects(&case).map_err(CommandError::Usage)?;
         if let Some(failure) = self.failure {
             failure.apply(&mut case);
+        }
+        if let Some(sessions) = self.sessions {
+            sessions.apply(&mut case);
         }
         case.fill_load();
         case.check_deployment_load().map_err(CommandError::Usage)?;
         // Validate again: faults from a file, or generated for another topology, may not fit.
         Ok(Case::parse(&case.text())?)
+    }
+
+    /// Checks that each setting of the user has an effect. The keys of a generated case or a built-in
+    /// scenario are not the user's, and a saved one must stay readable.
+    fn check_effects(&self, case: &Case) -> Result<(), String> {
+        let is_set = |key: &str| {
+            let mut rests = self.sets.iter().filter_map(|assignment| assignment.strip_prefix(key));
+            rests.any(|rest| rest.starts_with(['=', '.']))
+        };
+        let is_file = self.source().is_some_and(|name| scenario::built_in(&name).is_none());
+        let is_own = |key: &str| is_set(key) || is_file && case.is_deployment();
+        if let Some((key, needs)) = case.ineffective_keys().find(|(key, _)| is_own(key)) {
+            return Err(format!("{key} has no effect, because it needs {needs}"));
+        }
+        let keys = ["faults", "heal", "load.requests", "load.only"];
+        let replaced = keys.into_iter().find(|key| is_set(key)).or(self.lasts.map(|_| "--for"));
+        match replaced.filter(|_| self.failure.is_some()) {
+            Some(key) => Err(format!(
+                "{key} has no effect, because a standard failure determines the faults and the \
+                 duration of the load"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Returns whether each seed has other faults, which the user has not written.
@@ -166,6 +202,7 @@ impl CaseOptions {
     const fn is_deployment(&self) -> bool {
         self.deployment
             || self.failure.is_some()
+            || self.sessions.is_some()
             || self.config.is_some()
             || self.agent_config.is_some()
     }
@@ -238,7 +275,6 @@ impl CaseOptions {
         let mut options = Self { failure, ..self.clone() };
         if failure.is_some() {
             options.faults = None;
-            options.lasts = None;
             options.sets.retain(|assignment| !assignment.starts_with("faults"));
         }
         options
@@ -251,6 +287,7 @@ impl CaseOptions {
         let has_flag = self.gossip || self.tls || self.production_order;
         let has_value = self.is_deployment()
             || self.nodes.is_some()
+            || self.agents.is_some()
             || self.lasts.is_some()
             || self.faults.is_some();
         built_in.map(Scenario::case).is_some_and(|case| {
@@ -285,6 +322,12 @@ impl CaseOptions {
         }
         if let Some(nodes) = self.nodes {
             put(&mut args, "nodes", nodes.to_string().as_ref());
+        }
+        if let Some(agents) = self.agents {
+            put(&mut args, "agents", agents.to_string().as_ref());
+        }
+        if let Some(sessions) = self.sessions {
+            put(&mut args, "sessions", sessions.name().as_ref());
         }
         if self.gossip {
             args.push(" --gossip".to_owned());

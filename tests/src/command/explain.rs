@@ -15,8 +15,8 @@ use serde_json::json;
 pub(super) struct Explain {
     #[command(flatten)]
     choice: Choice,
-    /// The ID of the request to trace
-    #[arg(long, value_name = "NUMBER")]
+    /// The ID of the request or connection to trace
+    #[arg(long, alias = "connection", value_name = "NUMBER")]
     request: Option<u64>,
 }
 

@@ -1,6 +1,5 @@
 //! Request statistics for the phases before, during and after the faults.
 
-use crate::actors::Record;
 use crate::case::{Fault, Member, Role, Span};
 use crate::run::Run;
 use core::time::Duration;
@@ -13,6 +12,10 @@ use std::fmt::Write as _;
 /// zone.
 pub(super) struct Phases {
     rows: BTreeMap<(Phase, usize), Row>,
+    /// What the load consists of.
+    noun: &'static str,
+    /// What the latencies measure.
+    latencies: &'static str,
     /// The name of each zone.
     names: Vec<String>,
     /// Whether the clients are in more than one zone.
@@ -46,7 +49,7 @@ struct Row {
 
 impl Phases {
     /// Groups the requests of a run by phase and zone.
-    pub(super) fn of(run: &Run, records: &[(usize, &Record)]) -> Self {
+    pub(super) fn of(run: &Run) -> Self {
         let windows = windows(run);
         let shape = &run.case.shape;
         let zones: BTreeSet<_> =
@@ -54,26 +57,31 @@ impl Phases {
         let span = windows.first().zip(windows.iter().map(|(_, to)| *to).max());
         let mut phases = Self {
             rows: BTreeMap::new(),
+            noun: super::summary::noun(&run.case),
+            latencies: if run.case.has_connections() {
+                "the setup times"
+            } else {
+                "for plain requests"
+            },
             names: (0..shape.zones).map(|zone| shape.zone_name(zone)).collect(),
             zoned: zones.len() > 1,
             span: span.map(|((from, _), to)| (*from, to)),
             lost: BTreeMap::new(),
         };
-        for (zone, record) in records {
-            let zone = if phases.zoned { *zone } else { 0 };
+        for record in run.finished() {
+            let zone = if phases.zoned { shape.zone(run.client_of(record.id)) } else { 0 };
             let row = phases.rows.entry((phase(&windows, record.due), zone)).or_default();
             row.all += 1;
-            if run.has_failed_unplanned(record) {
+            if record.has_failed {
                 row.failed += 1;
                 let zone = last_upstream(run, record.id).map(|host| run.case.shape.zone(host));
                 *phases.lost.entry(zone).or_default() += 1;
             }
-            if run.is_plain(record) {
-                row.took.push(record.ended.since(record.due));
-            }
+            row.took.extend(record.latency);
         }
         phases.rows.values_mut().for_each(|row| row.took.sort_unstable());
-        if run.case.shape.zones == 1 {
+        // The calls of TCP connections carry no ID, so their last zone is unknown.
+        if shape.zones == 1 || shape.tcp {
             phases.lost.clear();
         }
         phases
@@ -89,7 +97,14 @@ impl Phases {
             &mut text,
             format_args!(
                 "{:32} {:>7} {:>7} {:>7} {:>11} {:>11} {:>11} {:>8}\n",
-                "requests scheduled", "all", "failed", "plain", "median", "p99", "max", "over 1 s"
+                format!("{}s scheduled", self.noun),
+                "all",
+                "failed",
+                "plain",
+                "median",
+                "p99",
+                "max",
+                "over 1 s"
             ),
         );
         for ((phase, zone), row) in &self.rows {
@@ -110,7 +125,7 @@ impl Phases {
             let [from, to] = [from, to].map(super::print::seconds);
             put(&mut text, format_args!("faults from {from:.1} s to {to:.1} s; "));
         }
-        text += "latencies are for plain requests, including failed ones\n";
+        put(&mut text, format_args!("latencies are {}, including failed ones\n", self.latencies));
         if !self.lost.is_empty() {
             let name = |zone: &Option<usize>| match zone {
                 Some(zone) => self.names[*zone].clone(),
@@ -121,7 +136,8 @@ impl Phases {
             put(
                 &mut text,
                 format_args!(
-                    "failed requests by the last zone that they reached: {}\n",
+                    "failed {}s by the last zone that they reached: {}\n",
+                    self.noun,
                     parts.join(", ")
                 ),
             );

@@ -4,7 +4,7 @@ use super::choose::{CaseOptions, parse_seeds};
 use super::print::Failure;
 use super::progress::Progress;
 use super::{CommandError, Context, Verdict, crash};
-use crate::case::{Case, StandardFailure};
+use crate::case::{Case, Expect, Sessions, StandardFailure};
 use crate::check::Violation;
 use crate::kernel::Trace;
 use crate::run::Run;
@@ -31,11 +31,20 @@ pub(super) struct Rehearse {
     options: CaseOptions,
 }
 
-/// The runs of one failure.
+/// The runs of one failure with one load.
 struct Row {
-    name: String,
     options: CaseOptions,
+    /// Whether the bounds of `expect` apply, which are meant for the case's own load.
+    has_expectations: bool,
     runs: Vec<Sample>,
+}
+
+/// The runs of one failure with the case's load, and with each kind of session in its place.
+struct Rows {
+    name: String,
+    load: Row,
+    websockets: Row,
+    forwards: Row,
 }
 
 /// What the clients of one run have seen.
@@ -68,40 +77,40 @@ impl Rehearse {
             )));
         }
         self.options.print_key_reports(&case, context)?;
-        let mut rows = self.rows(&case);
+        let failures = self.failures(&case);
+        let mut all: Vec<_> = failures.into_iter().map(|it| Rows::new(&self.options, it)).collect();
+        let mut rows: Vec<&mut Row> = all.iter_mut().flat_map(Rows::each_mut).collect();
         let mut jobs = Vec::new();
         for (index, row) in rows.iter().enumerate() {
             for seed in self.seeds.clone() {
-                let failure = row.failure(seed, context);
-                jobs.push((index, row.options.case(Some(seed))?, failure));
+                let mut case = row.options.case(Some(seed))?;
+                if !row.has_expectations {
+                    case.expect = Expect::default();
+                }
+                jobs.push((index, case, row.failure(seed, context)));
             }
         }
         for (index, sample) in self.simulate(&jobs) {
             rows[index].runs.push(sample);
         }
-        for row in &mut rows {
+        for row in rows {
             row.runs.sort_by_key(|run| run.seed);
         }
         if context.json {
-            rows.iter().try_for_each(|row| context.print(String::new, || row.json(context)))?;
+            all.iter().try_for_each(|rows| context.print(String::new, || rows.json(context)))?;
         } else {
-            context.print(|| table(&case, &rows, context), || Value::Null)?;
+            context.print(|| table(&case, &all, context), || Value::Null)?;
         }
-        let has_violation = rows.iter().any(|row| row.violations().next().is_some());
+        let has_violation = all.iter().any(|rows| rows.broken().is_some());
         Ok(if has_violation { Verdict::Broken } else { Verdict::Held })
     }
 
-    /// Returns the selected failure or the case's own faults, or else all standard failures.
-    fn rows(&self, case: &Case) -> Vec<Row> {
-        let row = |failure: Option<StandardFailure>| Row {
-            name: failure.map_or_else(|| "the case's faults".into(), StandardFailure::name),
-            options: self.options.with_failure(failure),
-            runs: Vec::new(),
-        };
+    /// Returns the selected failure, `None` for the case's own faults, or else all standard failures.
+    fn failures(&self, case: &Case) -> Vec<Option<StandardFailure>> {
         if self.options.failure.is_some() || !case.faults.is_empty() {
-            return vec![row(self.options.failure)];
+            return vec![self.options.failure];
         }
-        StandardFailure::value_variants().iter().copied().map(Some).map(row).collect()
+        StandardFailure::value_variants().iter().copied().map(Some).collect()
     }
 
     fn simulate(&self, jobs: &[(usize, Case, Failure)]) -> Vec<(usize, Sample)> {
@@ -172,45 +181,85 @@ impl Row {
         Failure { seed, revision: context.revision, args, subcommand: "run" }
     }
 
+    fn counts(&self, count: impl Fn(&Sample) -> usize) -> String {
+        let [least, _, most] = self.spread(count);
+        range(&least.to_string(), &most.to_string())
+    }
+
+    fn json<T: Ord + Copy>(&self, value: impl Fn(&Sample) -> T, to: impl Fn(T) -> Value) -> Value {
+        let [min, median, max] = self.spread(value).map(to);
+        json!({ "min": min, "median": median, "max": max })
+    }
+}
+
+impl Rows {
+    fn new(options: &CaseOptions, failure: Option<StandardFailure>) -> Self {
+        let row = |sessions: Option<Sessions>| {
+            let mut options = options.with_failure(failure);
+            options.sessions = sessions.or(options.sessions);
+            Row { options, has_expectations: sessions.is_none(), runs: Vec::new() }
+        };
+        Self {
+            name: failure.map_or_else(|| "the case's faults".into(), StandardFailure::name),
+            load: row(None),
+            websockets: row(Some(Sessions::Websocket)),
+            forwards: row(Some(Sessions::Forward)),
+        }
+    }
+
+    const fn each_mut(&mut self) -> [&mut Row; 3] {
+        [&mut self.load, &mut self.websockets, &mut self.forwards]
+    }
+
+    /// Returns the first of the rows that has a run with a violation.
+    fn broken(&self) -> Option<&Row> {
+        let rows = [&self.load, &self.websockets, &self.forwards];
+        rows.into_iter().find(|row| row.violations().next().is_some())
+    }
+
     fn line(&self) -> String {
-        let counts = |[least, _, most]: [usize; 3]| range(&least.to_string(), &most.to_string());
-        let [shortest, _, longest] = self.spread(|run| run.longest).map(|delay| {
+        let row = &self.load;
+        let [shortest, _, longest] = row.spread(|run| run.longest).map(|delay| {
             format!("{:.*}", if delay.as_secs() < 1 { 2 } else { 1 }, delay.as_secs_f64())
         });
-        let worst = self.worst();
-        let slowest = self.runs.iter().max_by_key(|run| run.longest).unwrap_or(worst);
+        let worst = row.worst();
+        let slowest = row.runs.iter().max_by_key(|run| run.longest).unwrap_or(worst);
         let seeds = if slowest.longest > worst.longest * 2 {
             format!("{}, {}", worst.seed, slowest.seed)
         } else {
             worst.seed.to_string()
         };
-        let mark = match self.violations().count() {
-            0 => String::new(),
-            count => format!("  FAILS in {count} of {}", self.runs.len()),
-        };
-        format!(
-            "{:18} {:>8} {:>12} {:>12} {:>16} {:>11}{mark}",
-            self.name,
-            self.spread(|run| run.requests)[1],
-            counts(self.spread(|run| run.failed)),
-            counts(self.spread(|run| run.slow)),
-            range(&shortest, &longest) + " s",
-            seeds,
-        )
+        let mark = self.broken().map(|broken| {
+            format!("  FAILS in {} of {}", broken.violations().count(), broken.runs.len())
+        });
+        let line = columns([
+            &self.name,
+            &row.spread(|run| run.requests)[1].to_string(),
+            &row.counts(|run| run.failed),
+            &row.counts(|run| run.slow),
+            &(range(&shortest, &longest) + " s"),
+            &seeds,
+            &self.websockets.counts(|run| run.failed),
+            &self.forwards.counts(|run| run.failed),
+        ]);
+        line + &mark.unwrap_or_default()
     }
 
     fn json(&self, context: &Context) -> Value {
-        let named =
-            |[min, median, max]: [Value; 3]| json!({ "min": min, "median": median, "max": max });
-        let worst = self.worst();
-        let failure = self.failure(worst.seed, context);
+        let row = &self.load;
+        let worst_row = self.broken().unwrap_or(row);
+        let worst = worst_row.worst();
+        let failure = worst_row.failure(worst.seed, context);
         json!({
             "failure": self.name,
-            "seeds": self.runs.len(),
-            "requests": self.spread(|run| run.requests)[1],
-            "failed": named(self.spread(|run| run.failed).map(Value::from)),
-            "over_1s": named(self.spread(|run| run.slow).map(Value::from)),
-            "longest_s": named(self.spread(|run| run.longest).map(|it| it.as_secs_f64().into())),
+            "seeds": row.runs.len(),
+            "requests": row.spread(|run| run.requests)[1],
+            "failed": row.json(|run| run.failed, Value::from),
+            "over_1s": row.json(|run| run.slow, Value::from),
+            "longest_s": row.json(|run| run.longest, |delay| delay.as_secs_f64().into()),
+            "sessions": self.websockets.worst().requests,
+            "websockets_cut": self.websockets.json(|run| run.failed, Value::from),
+            "forwards_cut": self.forwards.json(|run| run.failed, Value::from),
             "worst_seed": worst.seed,
             "replay": failure.replay_command(),
             "held": worst.violation.is_none(),
@@ -219,32 +268,51 @@ impl Row {
     }
 }
 
+fn columns(cells: [&str; 8]) -> String {
+    let [name, requests, failed, slow, longest, seeds, websockets, forwards] = cells;
+    format!(
+        "{name:17} {requests:>8} {failed:>11} {slow:>11} {longest:>16} {seeds:>11} {websockets:>15} {forwards:>13}"
+    )
+}
+
 fn range(least: &str, most: &str) -> String {
     if least == most { most.to_owned() } else { format!("{least} to {most}") }
 }
 
-fn table(case: &Case, rows: &[Row], context: &Context) -> String {
+fn table(case: &Case, all: &[Rows], context: &Context) -> String {
+    let noun = if case.has_connections() { "opened" } else { "requests" };
     let mut lines = vec![
         format!(
             "{}; each row covers {}\n",
             super::summary::deployment(case),
-            super::summary::pluralize(rows[0].runs.len(), "seed")
+            super::summary::pluralize(all[0].load.runs.len(), "seed")
         ),
-        format!(
-            "{:18} {:>8} {:>12} {:>12} {:>16} {:>11}",
-            "failure", "requests", "failed", "over 1 s", "longest delay", "worst seed"
-        ),
+        columns([
+            "failure",
+            noun,
+            "failed",
+            "over 1 s",
+            "longest delay",
+            "worst seed",
+            "WebSockets cut",
+            "forwards cut",
+        ]),
     ];
-    lines.extend(rows.iter().map(Row::line));
-    lines.push(String::new());
+    lines.extend(all.iter().map(Rows::line));
+    lines.push(format!(
+        "\nthe last two columns are for {} open connections, with --sessions websocket and --sessions forward",
+        all[0].websockets.worst().requests
+    ));
     let mut has_violation = false;
-    for row in rows {
+    for rows in all {
+        let Some(row) = rows.broken() else { continue };
         let Sample { seed, violation: Some(violation), .. } = row.worst() else { continue };
-        lines.push(format!("{}, {}", row.name, row.failure(*seed, context).text(violation)));
+        lines.push(format!("{}, {}", rows.name, row.failure(*seed, context).text(violation)));
         has_violation = true;
     }
     if !has_violation {
-        let worst = rows.iter().max_by_key(|row| (row.worst().failed, row.worst().longest));
+        let rows = all.iter().map(|rows| &rows.load);
+        let worst = rows.max_by_key(|row| (row.worst().failed, row.worst().longest));
         let commands = worst.map(|row| row.failure(row.worst().seed, context).replay_command());
         lines.extend(commands.map(|command| format!("to repeat the worst run: {command}")));
         let has_bounds = case.expect.has_bounds();

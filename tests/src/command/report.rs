@@ -3,6 +3,7 @@
 use super::choose::Choice;
 use super::print::Failure;
 use super::progress::with_progress;
+use super::summary::{self, pluralize};
 use super::{CommandError, Context, Verdict, crash};
 use crate::case::CaseError;
 use crate::kernel::Trace;
@@ -38,7 +39,7 @@ impl Report {
         let failure = Failure { seed, revision: context.revision, args, subcommand: "run" };
         let play = || Run::play(case, Trace::recorded());
         let run = with_progress(|| crash::run_or_exit(&failure, play));
-        let page = report::page(&run, context.revision);
+        let page = report::page(&run, &heading(&run), context.revision);
         fs::write(&self.output, &page).map_err(wrong)?;
         let violation = run.violation();
         let text = || {
@@ -49,8 +50,9 @@ impl Report {
                 Some(violation) => failure.text(violation),
                 None => super::run::held(&run.case),
             };
+            let noun = summary::noun(&run.case);
             format!(
-                "{verdict}\nrequests: {failed} failed, {slow} over 1 s\nwrote the report to {path}"
+                "{noun}s: {failed} failed, {slow} over 1 s\n{verdict}\nwrote the report to {path}"
             )
         };
         let value = || {
@@ -59,5 +61,21 @@ impl Report {
         };
         context.print(text, value)?;
         Ok(if violation.is_some() { Verdict::Broken } else { Verdict::Held })
+    }
+}
+
+fn heading(run: &Run) -> report::Heading {
+    let outcomes = run.outcomes();
+    let failed = outcomes.failed.len();
+    let all = pluralize(run.finished().count(), summary::noun(&run.case));
+    let delays = outcomes.latency(100).map(|(longest, _)| {
+        let slow = outcomes.slower_than(Duration::from_secs(1));
+        format!("; {slow} waited for over 1 s, and the longest delay was {longest:.1?}")
+    });
+    report::Heading {
+        deployment: summary::deployment(&run.case),
+        results: format!("{failed} of {all} failed{}", delays.unwrap_or_default()),
+        has_failures: failed > 0,
+        held: super::run::guarantee(&run.case).into(),
     }
 }

@@ -106,14 +106,18 @@ fn simulate(
     Ok(if run.violation().is_some() { Verdict::Broken } else { Verdict::Held })
 }
 
-/// Says which invariants held in a run without a violation.
+/// Returns the last line about a run without a violation.
 pub(super) fn held(case: &Case) -> String {
-    let what = if case.is_deployment() {
+    format!("seed {}: {}", case.seed, guarantee(case))
+}
+
+/// Describes which invariants held in a run without a violation.
+pub(super) const fn guarantee(case: &Case) -> &'static str {
+    if case.is_deployment() {
         "no request was corrupted, misrouted or wrongly repeated"
     } else {
         "all invariants held"
-    };
-    format!("seed {}: {what}", case.seed)
+    }
 }
 
 /// Prints the name and description of each built-in scenario.

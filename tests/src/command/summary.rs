@@ -2,11 +2,12 @@
 
 use super::phases::{self, Phases};
 use super::verdict_totals::known_failure_lines;
+use crate::actors::Outcome;
 use crate::actors::tcp::TcpOutcome;
-use crate::actors::{Client, Outcome, Record};
-use crate::case::{Case, Role};
+use crate::case::{Case, Role, Span, TcpWay};
 use crate::check::KnownFailure;
-use crate::run::{ClusterStats, GossipStats, Instance, Outcomes, Reconnection, Run};
+use crate::explain::describe::tcp_way;
+use crate::run::{ClusterStats, Finished, GossipStats, Instance, Outcomes, Reconnection, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::log_event::LogEvent;
@@ -16,12 +17,14 @@ use std::fmt::Write as _;
 
 /// The statistics of a run.
 pub(super) struct Summary {
+    /// What the load consists of.
+    noun: &'static str,
     until: Instant,
     events: u64,
     sum: u64,
     ends: BTreeMap<OutcomeName, u64>,
-    /// The requests that failed unexpectedly, each with its end time, ID and outcome.
-    failed: Vec<(Instant, u64, OutcomeName)>,
+    /// The requests that failed unexpectedly, in the order of their ends.
+    failed: Vec<(Finished, OutcomeName)>,
     /// The latencies of the complete responses, sorted.
     took: Vec<Duration>,
     /// The numbers of tunnels opened and closed.
@@ -69,14 +72,32 @@ pub(super) fn deployment(case: &Case) -> String {
         pluralize(shape.zones, "zone"),
         pluralize(shape.count(Role::Balancer), "load balancer"),
     ];
-    if !case.load.every.0.is_zero() {
-        parts.push(format!(
-            "{} with a request every {}",
-            pluralize(shape.clients, "client"),
-            case.load.every
-        ));
+    if case.keeps_sockets(Some(Span::default())) {
+        parts[0] += " under systemd";
+    }
+    if case.load.sessions || !case.load.every.0.is_zero() {
+        parts.push(format!("{} with {}", pluralize(shape.clients, "client"), describe_load(case)));
     }
     parts.join(", ")
+}
+
+fn describe_load(case: &Case) -> String {
+    let Case { shape, load, .. } = case;
+    let what = match (shape.tcp, load.sessions) {
+        (false, false) => return format!("a request every {}", load.every),
+        (false, true) => return pluralize(load.requests, "open WebSocket"),
+        (true, false) => format!("a TCP connection every {}", load.every),
+        (true, true) => pluralize(load.requests, "open TCP connection"),
+    };
+    let default = shape.tcp_ways.is_empty().then_some(TcpWay::Connect);
+    let ways = shape.tcp_ways.iter().copied().chain(default);
+    let ways: Vec<_> = ways.map(|way| tcp_way(way, shape.forwarders)).collect();
+    format!("{what} through {}", ways.join(" or "))
+}
+
+/// Returns what the load of a case consists of.
+pub(super) const fn noun(case: &Case) -> &'static str {
+    if case.has_connections() { "connection" } else { "request" }
 }
 
 /// Describes when each restarted node of a deployment became ready, and how many nodes it knew.
@@ -117,37 +138,18 @@ fn describe_sites(run: &Run) -> String {
 impl Summary {
     /// Computes the statistics of a finished run.
     pub(super) fn of(run: &Run) -> Self {
-        let mut records: Vec<(usize, &Record)> = Vec::new();
-        for instance in run.instances.of(Role::Client) {
-            let (machines, zone) = (instance.machines.iter(), run.case.shape.zone(instance.member));
-            let all = machines.flat_map(|machine| run.world.host::<Client>(*machine).records());
-            records.extend(all.map(|record| (zone, record)));
-        }
-        records.sort_unstable_by_key(|(_, record)| (record.ended, record.id));
-        let (mut ends, mut failed, mut took) = (BTreeMap::new(), Vec::new(), Vec::new());
-        for (_, record) in &records {
-            let how = OutcomeName { text: describe(&record.outcome), json: end(&record.outcome) };
+        let names = outcome_names(run);
+        let (mut ends, mut failed) = (BTreeMap::new(), Vec::new());
+        for finished in run.finished() {
+            let how = &names[&finished.id];
             *ends.entry(how.clone()).or_default() += 1;
-            if matches!(record.outcome, Outcome::Complete { .. }) {
-                took.push(record.ended.since(record.due));
-            } else if run.has_failed_unplanned(record) {
-                failed.push((record.ended, record.id, how));
+            if finished.has_failed {
+                failed.push((finished, how.clone()));
             }
         }
-        for record in run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records()) {
-            let name = match record.outcome {
-                TcpOutcome::Complete => "complete",
-                TcpOutcome::Refused => "TCP connection refused",
-                TcpOutcome::Broken => "TCP connection reset",
-                TcpOutcome::Wrong(_) => "incorrect TCP stream",
-            };
-            let how = OutcomeName { text: name.into(), json: name.into() };
-            if run.has_tcp_failed_unplanned(record) {
-                failed.push((record.ended, record.id, how.clone()));
-            }
-            *ends.entry(how).or_default() += 1;
-        }
-        failed.sort_unstable();
+        failed.sort_unstable_by_key(|(finished, _)| (finished.ended, finished.id));
+        let complete = run.requests().filter(|it| matches!(it.outcome, Outcome::Complete { .. }));
+        let mut took: Vec<_> = complete.map(|record| record.ended.since(record.due)).collect();
         took.sort_unstable();
         let count = |wanted: fn(&LogEvent) -> bool| {
             run.world.log_events().iter().filter(|(_, _, event)| wanted(event)).count()
@@ -163,6 +165,7 @@ impl Summary {
         let clients =
             run.instances.of(Role::Client).filter(|instance| instance.ended.is_some()).count();
         Self {
+            noun: noun(&run.case),
             until: run.world.now(),
             events: run.world.events(),
             sum: run.world.trace().sum(),
@@ -173,7 +176,7 @@ impl Summary {
             deaths: all.saturating_sub(alive + stopped + clients),
             hits: run.world.net().counts().hits,
             effective: (run.triggered_faults().len(), run.case.faults.len()),
-            phases: Phases::of(run, &records),
+            phases: Phases::of(run),
             cluster_stats: run.cluster_stats(),
             reconnections: run.reconnections(),
             restarts: describe_restarts(run),
@@ -192,7 +195,7 @@ impl Summary {
     pub(super) fn text(&self) -> String {
         let secs = super::print::seconds(self.until);
         let total: u64 = self.ends.values().sum();
-        let mut text = format!("{} in {secs:.0} simulated seconds\n", pluralize(total, "request"));
+        let mut text = format!("{} in {secs:.0} simulated seconds\n", pluralize(total, self.noun));
         for (how, count) in &self.ends {
             put(&mut text, format_args!("  {count:6}  {}\n", how.text));
         }
@@ -307,24 +310,30 @@ impl Summary {
     /// Appends the first failed requests, followed by counts of the remaining failures per
     /// interval.
     fn put_failed(&self, text: &mut String) {
-        let (Some((first, ..)), Some((last, ..))) = (self.failed.first(), self.failed.last())
-        else {
-            return;
-        };
+        // The requests of an outage can all end at once, so only their starts show its duration.
+        let mut all: Vec<_> =
+            self.failed.iter().map(|(it, how)| (it.due, it.id, it.ended, how)).collect();
+        all.sort_unstable();
+        let (Some((first, ..)), Some((last, ..))) = (all.first(), all.last()) else { return };
         let [first, last] = [first, last].map(|at| super::print::seconds(*at));
-        let failed = pluralize(self.failed.len(), "request");
+        let noun = self.noun;
+        let failed = pluralize(all.len(), noun);
         let when = if last - first < 0.05 {
             format!("at {first:.1} s")
         } else {
             format!("from {first:.1} s to {last:.1} s")
         };
-        put(text, format_args!("{failed} failed, {when}:\n"));
-        for (at, id, how) in self.failed.iter().take(SHOWN) {
-            let secs = super::print::seconds(*at);
-            put(text, format_args!("  {secs:10.3} s  request {id}: {}\n", how.text));
+        put(text, format_args!("{failed} failed, scheduled {when}:\n"));
+        for (due, id, ended, how) in all.iter().take(SHOWN) {
+            let secs = super::print::seconds(*due);
+            let took = ended.since(*due);
+            put(
+                text,
+                format_args!("  {secs:10.3} s  {noun} {id}: {} after {took:.1?}\n", how.text),
+            );
         }
         // Choose an interval that yields about 20 lines at most, however long the failures lasted.
-        let more = self.failed.get(SHOWN..).unwrap_or_default();
+        let more = all.get(SHOWN..).unwrap_or_default();
         let secs = |at: &Instant| at.since(Instant::ZERO).as_secs();
         let all = more.first().zip(more.last()).map(|((a, ..), (b, ..))| secs(b) - secs(a));
         let each = [10, 60, 600, 3_600].into_iter().find(|each| all < Some(each * 20));
@@ -341,11 +350,14 @@ impl Summary {
 
     /// Formats the summary as a JSON object.
     pub(super) fn json(&self) -> Value {
-        let failed = self.failed.iter().map(|(at, id, how)| {
-            json!({ "at_s": super::print::seconds(*at), "request": id, "how": how.json })
+        let failed = self.failed.iter().map(|(finished, how)| {
+            let [due, ended] = [finished.due, finished.ended].map(super::print::seconds);
+            json!({ "scheduled_s": due, "at_s": ended, "request": finished.id, "how": how.json })
         });
-        let requests: BTreeMap<&str, u64> =
-            self.ends.iter().map(|(how, count)| (how.json.as_str(), *count)).collect();
+        let mut requests: BTreeMap<&str, u64> = BTreeMap::new();
+        for (how, count) in &self.ends {
+            *requests.entry(how.json.as_str()).or_default() += count;
+        }
         let seconds = |percent| self.quantile(percent).map(|took| took.as_secs_f64());
         let [half, most, all] = [50, 99, 100].map(seconds);
         let latency =
@@ -399,6 +411,26 @@ impl Summary {
             "cluster": cluster,
         })
     }
+}
+
+/// Returns the outcome of each request and TCP connection, by its ID.
+fn outcome_names(run: &Run) -> BTreeMap<u64, OutcomeName> {
+    let requests = run.requests().map(|record| {
+        (record.id, OutcomeName { text: describe(&record.outcome), json: end(&record.outcome) })
+    });
+    let connections = run.tcp_client_records().map(|(_, _, record)| {
+        let name = match record.outcome {
+            TcpOutcome::Complete => "complete",
+            TcpOutcome::Refused => "TCP connection refused",
+            TcpOutcome::Broken => "TCP connection reset",
+            TcpOutcome::Wrong(_) => "incorrect TCP stream",
+        };
+        let is_planned =
+            record.outcome == TcpOutcome::Broken && !run.has_tcp_failed_unplanned(record);
+        let text = if is_planned { format!("{name}, as planned") } else { name.into() };
+        (record.id, OutcomeName { text, json: name.into() })
+    });
+    requests.chain(connections).collect()
 }
 
 /// Returns the outcome's name in text output.

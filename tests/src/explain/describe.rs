@@ -1,9 +1,13 @@
 //! Human-readable descriptions of requests, outcomes, faults and log events.
 
+use crate::actors::tcp::{Script, TcpOutcome, TcpRecord};
 use crate::actors::{
     Abort, AfterResponse, Arrival, Body, End, GIVE_UP, Outcome, Pace, Plan, Record,
 };
-use crate::case::{Answer, Chance, DiskFault, Fault, Intrusion, Kind, LinkChange, Traffic, Way};
+use crate::case::{
+    Answer, Chance, DiskFault, Fault, Intrusion, Kind, LinkChange, TcpWay, Traffic, Way,
+};
+use crate::run::Run;
 use core::fmt::{Arguments, Write as _};
 use pico_core::Instant;
 use pico_core::log_event::{Departure, DisconnectReason, LogEvent};
@@ -114,6 +118,51 @@ pub fn ended(record: &Record) -> String {
         Outcome::Wrong(why) => format!("with an incorrect response: {why}"),
     };
     format!("at {} the request finished after {took:.1?}, {how}", time(record.ended))
+}
+
+/// Describes the planned behavior of a TCP connection's client and service.
+pub fn tcp_plan(run: &Run, id: u64) -> Vec<String> {
+    let plan = run.tcp_plans().of(id);
+    let way = tcp_way(run.tcp_way(id), run.forwarders.contains_key(&id));
+    let script = |who: &str, script: Script| {
+        let end = if script.resets { "resets the connection" } else { "FIN" };
+        let pause = if script.pause.is_zero() {
+            String::new()
+        } else {
+            format!("waits for {:?}, then ", script.pause)
+        };
+        let pace = if script.pace == Pace::STEADY { "" } else { " with pauses" };
+        format!("the {who} {pause}sends {} bytes{pace}, and {end}", script.bytes)
+    };
+    vec![
+        format!("a TCP connection to {} through {way}", run.work.endpoints[plan.endpoint]),
+        script("client", plan.client),
+        script("service", plan.service),
+    ]
+}
+
+/// Names a way in to a TCP endpoint. A forwarder uses a WebSocket.
+pub const fn tcp_way(way: TcpWay, has_forwarder: bool) -> &'static str {
+    match way {
+        TcpWay::Connect => "CONNECT",
+        TcpWay::Websocket if has_forwarder => "pico forward",
+        TcpWay::Websocket => "a WebSocket",
+        TcpWay::FixedPort => "a fixed port",
+        TcpWay::Passthrough => "TLS passthrough",
+        TcpWay::Postgres => "TLS passthrough for PostgreSQL",
+    }
+}
+
+/// Describes the outcome of a TCP connection from the point of view of one end.
+pub fn tcp_ended(record: &TcpRecord) -> String {
+    let how = match &record.outcome {
+        TcpOutcome::Complete => "was complete".into(),
+        TcpOutcome::Refused => "was refused".into(),
+        TcpOutcome::Broken => "was reset".into(),
+        TcpOutcome::Wrong(why) => format!("was incorrect ({why})"),
+    };
+    let took = record.ended.since(record.began);
+    format!("at {} the connection {how}, after {took:.1?}", time(record.ended))
 }
 
 /// Describes a request's outcome together with its planned behavior, for a violation report.

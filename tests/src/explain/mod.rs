@@ -3,8 +3,8 @@
 //!
 //! There are three kinds of explanation:
 //!
-//! - For a request, the explanation follows the request's *path*: the connections and tunnels that
-//!   carried it from the client to the services. It lists the events on that path while the request
+//! - For a request or a TCP connection, the explanation follows its *path*: the sockets and tunnels
+//!   that carried it from the client to the services. It lists the events on that path while it
 //!   was in flight, the processes that started or died there, and the relevant faults.
 //! - For a gossip invariant, it lists the nodes that started or died, and the messages received by
 //!   the node whose view is wrong.
@@ -13,6 +13,7 @@
 
 mod causes;
 mod cluster;
+mod connection;
 pub mod describe;
 mod hops;
 mod overview;
@@ -23,6 +24,7 @@ pub(crate) use hops::call;
 
 use crate::check::Violation;
 use crate::run::Run;
+use connection::TcpConnection;
 use core::time::Duration;
 use pico_core::Instant;
 use request_path::RequestPath;
@@ -89,6 +91,25 @@ impl Explanation {
         request: Option<u64>,
     ) -> Result<Self, Unexplained> {
         let id = request.or_else(|| violation.and_then(|violation| concerned(run, violation)));
+        if let Some((id, connection)) = id.and_then(|id| Some((id, TcpConnection::find(run, id)?)))
+        {
+            let title = match violation.filter(|_| request.is_none()) {
+                Some(violation) => violation.headline(),
+                None => format!("what happened to connection {id}"),
+            };
+            let path = connection.path();
+            let (lines, left_out) = timeline::path_events(run, &path);
+            let overview = Some(connection.overview());
+            let request = connection.details();
+            return Ok(Self {
+                title,
+                overview,
+                request,
+                faults: path.faults(run),
+                lines,
+                left_out,
+            });
+        }
         // A request that an invariant checker reports as missing may never have been sent because
         // an earlier request was stuck. Explain the latest earlier request in that case.
         let before = id.map(|id| request.unwrap_or(0)..=id).into_iter().flatten();

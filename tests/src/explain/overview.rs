@@ -14,19 +14,18 @@ use pico_core::{Instant, Reason};
 /// Returns the paragraph, or `None` if the request has not finished at its client.
 pub(super) fn of(run: &Run, id: u64) -> Option<String> {
     let (machine, record) = records(run, id).pop()?;
-    let mut overview =
-        Overview { run, record, sentences: Vec::new(), senders: Vec::new(), workers: Vec::new() };
-    let entry = overview.add_client(machine);
-    overview.add_attempts();
-    overview.add_end(entry);
-    overview.sentences.sort_by_key(|(at, _)| *at);
-    let sentences: Vec<_> = overview.sentences.into_iter().map(|(_, text)| text).collect();
-    Some(sentences.join(" "))
+    let mut overview = Overview::new(run, record.began..record.ended);
+    let entry = overview.add_client(machine, record);
+    overview.add_attempts(record);
+    let how = overview.describe_end(record, entry);
+    Some(overview.conclude(record.due, &how))
 }
 
-struct Overview<'a> {
+/// The paragraph about a request or a TCP connection, while it is written.
+pub(super) struct Overview<'a> {
     run: &'a Run,
-    record: &'a Record,
+    /// When the request began and ended at its client.
+    period: Range<Instant>,
     /// The sentences, with the times that determine their order.
     sentences: Vec<(Instant, String)>,
     /// The nodes that have forwarded the request so far.
@@ -36,9 +35,22 @@ struct Overview<'a> {
 }
 
 impl<'a> Overview<'a> {
+    pub(super) const fn new(run: &'a Run, period: Range<Instant>) -> Self {
+        Self { run, period, sentences: Vec::new(), senders: Vec::new(), workers: Vec::new() }
+    }
+
+    /// Adds how a request that was scheduled for the time `due` has ended, and returns the paragraph.
+    pub(super) fn conclude(mut self, due: Instant, how: &str) -> String {
+        let ended = self.period.end;
+        self.add(ended, format!("At {}, after {:.1?}, {how}.", time(ended), ended.since(due)));
+        self.sentences.sort_by_key(|(at, _)| *at);
+        let sentences: Vec<_> = self.sentences.into_iter().map(|(_, text)| text).collect();
+        sentences.join(" ")
+    }
+
     /// Describes the client's connection attempts, and returns the last host that it has reached.
-    fn add_client(&mut self, client: MachineId) -> Option<Member> {
-        let Self { run, record, .. } = *self;
+    fn add_client(&mut self, client: MachineId, record: &Record) -> Option<Member> {
+        let run = self.run;
         let name = run.instances.owner_of(client)?.member.name();
         let is_unreachable = record.outcome == Outcome::Unreachable;
         let last = is_unreachable.then_some(&record.conn);
@@ -70,8 +82,8 @@ impl<'a> Overview<'a> {
     }
 
     /// Describes each hop of each attempt, and the arrivals at services.
-    fn add_attempts(&mut self) {
-        let Self { run, record, .. } = *self;
+    fn add_attempts(&mut self, record: &Record) {
+        let run = self.run;
         let capture = run.world.capture();
         for index in capture.calls_by_request.get(&record.id).into_iter().flatten() {
             let call = &capture.calls[*index];
@@ -110,9 +122,9 @@ impl<'a> Overview<'a> {
     }
 
     /// Describes what ended the request.
-    fn add_end(&mut self, entry: Option<Member>) {
-        let Self { run, record, .. } = *self;
-        let how = match &record.outcome {
+    fn describe_end(&mut self, record: &Record, entry: Option<Member>) -> String {
+        let run = self.run;
+        match &record.outcome {
             Outcome::Complete { .. } => "the response was complete".into(),
             Outcome::Error { status, code } => {
                 self.add_detection(record.ended);
@@ -139,9 +151,7 @@ impl<'a> Overview<'a> {
             Outcome::Aborted => "the client aborted the request, as planned".into(),
             Outcome::Silence => "the client timed out".into(),
             Outcome::Wrong(why) => format!("the client found the response incorrect: {why}"),
-        };
-        let waited = record.ended.since(record.due);
-        self.add(record.ended, format!("At {}, after {waited:.1?}, {how}.", time(record.ended)));
+        }
     }
 
     /// Describes the failure that a forwarding node has detected around the time `at`, if any.
@@ -149,7 +159,7 @@ impl<'a> Overview<'a> {
         let run = self.run;
         let detection = |(when, machine, event): &(Instant, MachineId, LogEvent)| {
             let node = run.instances.owner_of(*machine)?.member;
-            let is_sender = self.senders.contains(&node) && self.record.began <= *when;
+            let is_sender = self.senders.contains(&node) && self.period.start <= *when;
             if !is_sender || *when + REACTION <= at {
                 return None;
             }
@@ -175,15 +185,15 @@ impl<'a> Overview<'a> {
     }
 
     /// Describes the faults of a connection and of the `host` at its far end.
-    fn add_faults(&mut self, connection: &Connection, host: Option<Member>) {
+    pub(super) fn add_faults(&mut self, connection: &Connection, host: Option<Member>) {
         let Some(host) = host else { return };
         let socket =
             if host == connection.from { Some(connection.dialer) } else { connection.acceptor };
         let process = socket.and_then(|(machine, _)| self.run.instances.owner_of(machine));
         self.add_host_faults(host, process);
-        if connection.damage_in(&self.period()).is_some_and(|damage| !damage.is_crash) {
+        if connection.damage_in(&self.period).is_some_and(|damage| !damage.is_crash) {
             let [from, to] = [Some(connection.from), connection.to].map(host_name);
-            let at = self.sentences.last().map_or(self.record.began, |(at, _)| *at);
+            let at = self.sentences.last().map_or(self.period.start, |(at, _)| *at);
             self.add(
                 at,
                 format!("The network between {from} and {to} delayed or dropped packets."),
@@ -192,8 +202,12 @@ impl<'a> Overview<'a> {
     }
 
     /// Describes what has kept a host from responding. `process` had the connection, if any did.
-    fn add_host_faults(&mut self, host: Member, process: Option<&'a Instance>) {
+    pub(super) fn add_host_faults(&mut self, host: Member, process: Option<&'a Instance>) {
         let run = self.run;
+        let stop = process.and_then(|process| process.stop_requested);
+        if let Some(at) = stop.filter(|at| *at <= self.period.end) {
+            self.add(at, format!("{} began shutting down at {}.", host.name(), time(at)));
+        }
         if let Some(dead) = self.dead_process(host, process) {
             let how = match dead.exit {
                 Some(Exit::PowerLoss) => "lost power",
@@ -207,8 +221,8 @@ impl<'a> Overview<'a> {
             let Fault::Pause { who, at, lasts } = fault else { continue };
             let [from, until] = [at.0, at.0 + lasts.0].map(|offset| Instant::ZERO + offset);
             if run.case.shape.selects(who, host)
-                && from <= self.record.ended
-                && self.record.began < until
+                && from <= self.period.end
+                && self.period.start < until
             {
                 let period = format!("from {} to {}", time(from), time(until));
                 self.add(from, format!("{} was frozen {period}.", host.name()));
@@ -219,24 +233,24 @@ impl<'a> Overview<'a> {
     /// Returns `process`, or else the host's last process before the request, if it had ended by the
     /// end of the request.
     fn dead_process(&self, host: Member, process: Option<&'a Instance>) -> Option<&'a Instance> {
-        let earlier = |it: &&Instance| it.member == host && it.started <= self.record.began;
+        let earlier = |it: &&Instance| it.member == host && it.started <= self.period.start;
         let process =
             process.or_else(|| self.run.instances.of(host.role).filter(earlier).last())?;
-        let has_died = process.ended.is_some_and(|ended| ended <= self.record.ended);
+        let has_died = process.ended.is_some_and(|ended| ended <= self.period.end);
         (has_died && host.role != Role::Client).then_some(process)
     }
 
     /// Returns a socket's connection, and its continuation behind a load balancer.
-    fn legs(&self, machine: MachineId, conn: pico_core::id::ConnId) -> Vec<&'a Connection> {
+    pub(super) fn legs(
+        &self,
+        machine: MachineId,
+        conn: pico_core::id::ConnId,
+    ) -> Vec<&'a Connection> {
         let history = self.run.world.net().history();
         self.run.follow((machine, conn)).0.into_iter().map(|leg| &history[leg]).collect()
     }
 
-    const fn period(&self) -> Range<Instant> {
-        self.record.began..self.record.ended
-    }
-
-    fn add(&mut self, at: Instant, sentence: String) {
+    pub(super) fn add(&mut self, at: Instant, sentence: String) {
         if self.sentences.iter().all(|(_, known)| *known != sentence) {
             self.sentences.push((at, sentence));
         }
@@ -247,11 +261,11 @@ fn is_running(run: &Run, host: Member, at: Instant) -> bool {
     run.instances.of(host.role).any(|process| process.member == host && process.ran_within(at, at))
 }
 
-fn host_name(host: Option<Member>) -> String {
+pub(super) fn host_name(host: Option<Member>) -> String {
     host.map_or_else(|| "an unknown address".into(), Member::name)
 }
 
-fn time(at: Instant) -> String {
+pub(super) fn time(at: Instant) -> String {
     format!("{:.3} s", at.since(Instant::ZERO).as_secs_f64())
 }
 

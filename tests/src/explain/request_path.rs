@@ -56,6 +56,11 @@ impl RequestPath {
         }
     }
 
+    /// Creates an empty path for a request that began and ended at these times.
+    pub(super) fn during(began: Instant, ended: Instant) -> Self {
+        Self::at(began, ended + AFTER)
+    }
+
     /// Finds the path of request `id`, or returns `None` if the request was never sent.
     pub(super) fn of(run: &Run, id: u64) -> Option<Self> {
         let (records, arrivals) = (records(run, id), arrivals(run, id));
@@ -69,7 +74,7 @@ impl RequestPath {
         // If the request never finished, cover the rest of the run.
         let open = arrivals.iter().any(|(_, arrival)| arrival.ended.is_none());
         let to = if open || records.is_empty() { run.world.now() } else { ends.max()? };
-        let mut path = Self::at(from, to + AFTER);
+        let mut path = Self::during(from, to);
         for (machine, record) in &records {
             path.add_client_side(run, *machine, record.conn);
             record.tried.iter().for_each(|conn| path.add_client_side(run, *machine, *conn));
@@ -108,7 +113,7 @@ impl RequestPath {
 
     /// Adds the path from a client's connection to the worker that accepted it, including any load
     /// balancer.
-    fn add_client_side(&mut self, run: &Run, machine: MachineId, conn: ConnId) {
+    pub(super) fn add_client_side(&mut self, run: &Run, machine: MachineId, conn: ConnId) {
         self.conns.insert((machine, conn), "its connection");
         self.machines.insert(machine);
         let Some((peer, other)) = run.world.net().other_end(machine, conn) else { return };
@@ -165,7 +170,7 @@ impl RequestPath {
 
     /// Adds the path from a service's connection back to the agent that dialed it, and that agent's
     /// tunnels.
-    fn add_service_side(&mut self, run: &Run, machine: MachineId, conn: ConnId) {
+    pub(super) fn add_service_side(&mut self, run: &Run, machine: MachineId, conn: ConnId) {
         self.conns.insert((machine, conn), "the agent's connection");
         self.machines.insert(machine);
         let Some((agent, dialled)) = run.world.net().other_end(machine, conn) else { return };
@@ -249,7 +254,8 @@ impl RequestPath {
         let Some(at) = fault.at() else { return true };
         let from = Instant::ZERO + at.0;
         let lasts = fault.lasts().or_else(|| fault.back()).map_or(BEFORE, |span| span.0);
-        from < self.to && self.from < from + lasts + BEFORE
+        let last = Instant::ZERO + fault.last_at(run.case.host_count(fault)).unwrap_or(at).0;
+        from < self.to && self.from < last + lasts + BEFORE
     }
 }
 

@@ -250,7 +250,15 @@ impl World {
             .first()
             .map(|id| self.machines[id.0].process)
             .expect("a listener has at least one state machine");
-        self.out.net.listen(process, addr, port, machines);
+        for (machine, incoming) in self.out.net.listen(process, addr, port, machines) {
+            self.deliver(machine, Delivery::Incoming(incoming));
+        }
+    }
+
+    /// Sets whether the listeners of a process stay open until its next start, as they do in the
+    /// file descriptor store of systemd.
+    pub fn keep_listeners(&mut self, process: ProcessId, is_kept: bool) {
+        self.out.net.keep_listeners(process, is_kept);
     }
 
     /// Gives a state machine a UDP socket bound to `addr`.

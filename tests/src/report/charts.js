@@ -66,7 +66,8 @@ function drawFailures(pen, width, failed) {
 
 // Draws the latencies on a logarithmic scale from 1 ms, and returns the longest one.
 function drawLatencies(pen, width, finished) {
-  const longest = finished.reduce((most, request) => Math.max(most, request.to - request.due), 0);
+  const latencyOf = (request) => request.answered - request.due;
+  const longest = finished.reduce((most, request) => Math.max(most, latencyOf(request)), 0);
   const decades = Math.max(Math.ceil(Math.log10(Math.max(longest, 0.001) * 1000)), 2);
   const y = (latency) =>
     LATENCY.top + LATENCY.height * (1 - Math.max(Math.log10(latency * 1000), 0) / decades);
@@ -79,7 +80,7 @@ function drawLatencies(pen, width, finished) {
   for (const request of finished) {
     const size = FAILED.has(request.class) ? 4 : 2;
     pen.fillStyle = colours[request.class];
-    pen.fillRect(x(request.due) - size / 2, y(request.to - request.due) - size / 2, size, size);
+    pen.fillRect(x(request.due) - size / 2, y(latencyOf(request)) - size / 2, size, size);
   }
   return longest;
 }

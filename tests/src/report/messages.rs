@@ -112,6 +112,17 @@ fn uses(run: &Run) -> Uses {
             put(machine, arrival.conn, arrival.began, ended, arrival.id);
         }
     }
+    for (_, machine, record) in run.tcp_client_records() {
+        put(machine, record.conn, record.began, record.ended, record.id);
+    }
+    for (id, forwarding) in &run.forwarders {
+        for (machine, conn) in run.world.net().history().sockets_of(forwarding.machine) {
+            put(machine, conn, Instant::ZERO, run.world.now(), *id);
+        }
+    }
+    for (_, machine, arrival) in run.tcp_arrivals() {
+        put(machine, arrival.conn, arrival.began, run.world.now(), arrival.id);
+    }
     uses
 }
 

@@ -2,6 +2,7 @@
 
 mod messages;
 
+use crate::actors::tcp::TcpOutcome;
 use crate::actors::{Client, Outcome, Record, Service};
 use crate::case::{Fault, Role};
 use crate::explain::describe;
@@ -11,10 +12,23 @@ use pico_core::Instant;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+/// The sentences with which a report begins.
+#[derive(Debug, serde::Serialize)]
+pub struct Heading {
+    /// The hosts and the load.
+    pub deployment: String,
+    /// What the clients saw.
+    pub results: String,
+    /// Whether any request failed.
+    pub has_failures: bool,
+    /// What the checks found, if there is no violation.
+    pub held: String,
+}
+
 /// Renders `run` as an HTML page. The run must have a recorded trace.
-pub fn page(run: &Run, revision: &str) -> String {
+pub fn page(run: &Run, heading: &Heading, revision: &str) -> String {
     // Escape `</`, because `</script>` would end the script element even inside a JSON string.
-    let data = data(run, revision).to_string().replace("</", "<\\/");
+    let data = data(run, heading, revision).to_string().replace("</", "<\\/");
     let parts = [("{{style}}", STYLE), ("{{script}}", SCRIPT), ("{{data}}", data.as_str())];
     parts.iter().fold(PAGE.to_owned(), |page, (target, part)| page.replacen(target, part, 1))
 }
@@ -45,7 +59,7 @@ impl Lanes {
             .iter()
             .map(|host| {
                 let target = order.iter().position(|role| *role == host.role).unwrap_or_default();
-                let group = if pairs(host.role) { 3 } else { target };
+                let group = if pairs(host.role) { order.len() } else { target };
                 ((group, if pairs(host.role) { host.at } else { 0 }, target, host.at), host)
             })
             .collect();
@@ -57,6 +71,8 @@ impl Lanes {
             {
                 lanes.of.extend(instance.machines.iter().map(|machine| (*machine, lane)));
             }
+            let tcp = run.tcp_hosts().filter(|(member, _)| member == host);
+            lanes.of.extend(tcp.map(|(_, machine)| (machine, lane)));
         }
         lanes
     }
@@ -66,7 +82,7 @@ impl Lanes {
     }
 }
 
-fn data(run: &Run, revision: &str) -> Value {
+fn data(run: &Run, heading: &Heading, revision: &str) -> Value {
     let lanes = Lanes::of(run);
     let requests = requests(run, &lanes);
     let (messages, dropped) = messages::of(run, &lanes);
@@ -84,6 +100,7 @@ fn data(run: &Run, revision: &str) -> Value {
         Some(json!({ "at": secs(*at), "lane": lanes.lane(*machine), "what": what }))
     });
     json!({
+        "heading": heading,
         "seed": run.case.seed,
         "revision": revision,
         "trace": format!("{:016x}", run.world.trace().sum()),
@@ -126,7 +143,8 @@ fn faults(run: &Run, lanes: &Lanes) -> Vec<Value> {
         let touched: Vec<usize> = (0..lanes.names.len()).filter(|lane| hit(*lane)).collect();
         let at = fault.at().map(|at| Instant::ZERO + at.0);
         let lasts = fault.lasts().or_else(|| fault.back());
-        let end = at.zip(lasts).map(|(at, lasts)| (at + lasts.0).min(heal));
+        let last = fault.last_at(run.case.host_count(fault)).map(|at| Instant::ZERO + at.0);
+        let end = last.zip(lasts).map(|(at, lasts)| (at + lasts.0).min(heal));
         json!({
             "what": describe::fault(fault),
             "from": at.map(secs),
@@ -177,7 +195,50 @@ fn requests(run: &Run, lanes: &Lanes) -> Vec<Value> {
             "arrivals": came,
         }));
     }
+    all.extend(connections(run, lanes));
     all.sort_by_key(|request| request["id"].as_u64());
+    all
+}
+
+/// Returns the TCP connections in the form of requests.
+fn connections(run: &Run, lanes: &Lanes) -> Vec<Value> {
+    let services = run.tcp_peers(Role::Service).flat_map(|(_, service)| service.records());
+    let ends: BTreeMap<_, _> = services.map(|record| (record.id, record.ended)).collect();
+    let arrivals: BTreeMap<_, _> = run.tcp_arrivals().map(|found| (found.2.id, found)).collect();
+    let plans = run.tcp_plans();
+    let mut all = Vec::new();
+    for (_, machine, record) in run.tcp_client_records() {
+        let class = match record.outcome {
+            TcpOutcome::Complete => "complete",
+            TcpOutcome::Wrong(_) => "wrong",
+            TcpOutcome::Broken if !run.has_tcp_failed_unplanned(record) => "meant",
+            TcpOutcome::Refused | TcpOutcome::Broken => "cut",
+        };
+        let arrival = arrivals.get(&record.id).map(|(service, machine, arrival)| {
+            let at = describe::time(arrival.began);
+            json!({
+                "lane": lanes.lane(*machine),
+                "from": secs(arrival.began),
+                // A service that has died has no record of the end.
+                "to": secs(ends.get(&record.id).copied().unwrap_or(record.ended)),
+                "what": format!("at {at} the connection reached {}", service.name()),
+            })
+        });
+        all.push(json!({
+            "id": record.id,
+            "lane": lanes.lane(machine),
+            "due": secs(record.began),
+            "from": secs(record.began),
+            "answered": secs(record.decided),
+            "to": secs(record.ended),
+            "class": class,
+            "method": "TCP",
+            "endpoint": run.work.endpoints[plans.of(record.id).endpoint],
+            "how": describe::tcp_ended(record),
+            "plan": describe::tcp_plan(run, record.id),
+            "arrivals": Vec::from_iter(arrival),
+        }));
+    }
     all
 }
 
@@ -198,7 +259,7 @@ fn request(run: &Run, record: &Record, lane: usize, arrivals: &[Value]) -> Value
         "lane": lane,
         "due": secs(record.due),
         "from": secs(record.began),
-        "head": record.head.map(secs),
+        "answered": secs(record.head.filter(|_| plan.is_upgrade()).unwrap_or(record.ended)),
         "to": secs(record.ended),
         "class": class,
         "status": record.status,

@@ -12,7 +12,8 @@ const ROW = 7,
   PAD = 8,
   TOP = 26,
   NAMES = 96,
-  ROWS_MAX = 40,
+  ROWS_MAX = 8,
+  FAULTS_MAX = 3,
   ARROWS_MAX = 4000;
 const canvas = $("lanes"),
   pen = canvas.getContext("2d");
@@ -57,6 +58,8 @@ const faultTop = TOP,
 let bottom = faultTop + faultHeight;
 lanes.forEach((lane, at) => {
   const rows = pack(bars[at]);
+  // Bars overlap once the rows are full, and the failed ones must stay visible.
+  bars[at].sort((a, b) => FAILED.has(a.request.class) - FAILED.has(b.request.class));
   lane.top = bottom;
   lane.height = Math.max(rows * ROW + PAD, 20);
   bottom += lane.height;
@@ -397,15 +400,27 @@ function filter() {
 
 const byId = new Map(requests.map((request) => [request.id, request]));
 
-function begin() {
-  $("title").textContent = `pico-sim: seed ${data.seed}, revision ${data.revision}`;
+function showHeading() {
+  const heading = data.heading;
+  $("deployment").textContent = heading.deployment;
+  const faults = data.faults.slice(0, FAULTS_MAX).map((fault) => fault.what);
+  const more = data.faults.length - faults.length;
+  if (more) faults.push(`and ${more} more, which are listed below`);
+  $("failure").textContent = faults.join("\n") || "none";
+  $("results").textContent = heading.results;
+  $("results").classList.toggle("broken", heading.has_failures);
   const verdict = $("verdict");
-  const lines = data.broken ? data.broken.text.split("\n") : ["No violation was found."];
+  const lines = data.broken ? data.broken.text.split("\n") : [heading.held];
   verdict.textContent = lines.slice(0, 2).join("\n");
   // The lines after the headline are details, shown in a collapsed section.
   $("found").hidden = lines.length < 3;
   $("found").lastChild.textContent = lines.slice(2).join("\n").trim();
-  verdict.className = data.broken ? "broken" : "held";
+  verdict.classList.toggle("broken", Boolean(data.broken));
+  $("origin").textContent = `seed ${data.seed}, revision ${data.revision}`;
+}
+
+function begin() {
+  showHeading();
   for (const [name, label] of Object.entries(CLASSES)) {
     const count = requests.filter((request) => request.class === name).length;
     if (!count) continue;

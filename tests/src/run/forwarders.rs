@@ -50,7 +50,8 @@ impl Run {
     pub(super) fn add_forwarder(&mut self, process: ProcessId, id: u64) -> Opening {
         let number = u16::try_from(self.forwarders.len() + 1).expect("there are few connections");
         let endpoint = self.tcp_plans().of(id).endpoint;
-        let budget = MemoryBudget::new(if id.is_multiple_of(4) { 0 } else { 32 << 20 });
+        let is_starved = id.is_multiple_of(4) && !self.case.is_deployment();
+        let budget = MemoryBudget::new(if is_starved { 0 } else { 32 << 20 });
         let token =
             self.tcp_credentials(id).map(|header| BearerToken(header.replace("Bearer ", "")));
         let host = self.client_of(id);
@@ -63,7 +64,7 @@ impl Run {
         // To a client, the forwarder's port behaves like a fixed port.
         let way = TcpWay::FixedPort;
         let transport = Transport::Plain;
-        Opening { id, way, to, transport, bytes: Vec::new(), host: String::new() }
+        Opening { id, way, to: vec![to], transport, bytes: Vec::new(), host: String::new() }
     }
 
     /// Starts a forwarder for the endpoint with the index `endpoint`.
@@ -90,7 +91,9 @@ impl Run {
             memory_budget,
         };
         let handshake_timeout = Duration::from_secs(30);
-        let limits = Arc::new(Limits { handshake_timeout, ..(*self.limits()).clone() });
+        // The configuration of a deployment's servers does not apply to `pico forward`.
+        let limits = if self.case.is_deployment() { Arc::default() } else { self.limits() };
+        let limits = Arc::new(Limits { handshake_timeout, ..(*limits).clone() });
         let machine = self
             .world
             .add_machine(location, name, |seed, _| Forwarder::new(options, seed.clone(), limits));

@@ -44,7 +44,7 @@ pub use administration::Administration;
 pub use forwarders::Forwarding;
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Exit, Instance, Instances};
-pub use outcomes::Outcomes;
+pub use outcomes::{Finished, Outcomes};
 pub use revocations::{Confirmation, RevocationRecord, parse_revocation};
 pub use stats::{ClusterStats, GossipStats, Reconnection};
 pub use tls::HANDSHAKES;
@@ -52,7 +52,7 @@ pub use tokens::Credentials;
 pub use tunnels::{Tunnel, Tunnels};
 pub(crate) use views::Company;
 
-use crate::actors::{Balancer, CLUSTER_PATHS, Client, Record, Request, Workload};
+use crate::actors::{Balancer, CLUSTER_PATHS, Client, Lifetimes, Record, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
 use crate::check::{self, Checker, Disruption, VerdictCounter, Violation};
 use crate::gossip::Peer;
@@ -171,6 +171,7 @@ impl Run {
         }
         let mut work = Workload::new(seed.fork("work"), endpoints, http);
         work.has_rules = case.shape.has_rules();
+        work.lifetimes = Lifetimes::of(&case);
         let mut checkers = check::checkers();
         if case.is_deployment() {
             checkers.retain(|checker| DEPLOYMENT_INVARIANTS.contains(&checker.invariant.number));
@@ -505,9 +506,10 @@ fn at(span: Span) -> Instant {
     Instant::from_nanos(span.as_nanos())
 }
 
-/// The invariants that hold for any timeouts and any topology: `once`, `placed`, `bytes` and
-/// `running`. The others rely on the simulator's own settings to decide which failures are avoidable.
-pub const DEPLOYMENT_INVARIANTS: [u8; 4] = [7, 8, 9, 49];
+/// The invariants that hold for any timeouts and any topology: `once`, `placed`, `bytes`, the first
+/// part of `streams`, and `running`. The others rely on the simulator's own settings to decide which
+/// failures are avoidable.
+pub const DEPLOYMENT_INVARIANTS: [u8; 5] = [7, 8, 9, 20, 49];
 /// Interval between invariant checks, in simulation time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time allowed for agents to reconnect after all faults have ended.

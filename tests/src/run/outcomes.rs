@@ -28,23 +28,57 @@ impl Outcomes {
     }
 }
 
+/// A request or TCP connection of the load that has ended at its client.
+#[derive(Clone, Copy, Debug)]
+pub struct Finished {
+    /// The ID.
+    pub id: u64,
+    /// When it was scheduled to start.
+    pub due: Instant,
+    /// When it ended.
+    pub ended: Instant,
+    /// Whether it failed, although neither end was planned to fail it.
+    pub has_failed: bool,
+    /// The latency of a plain request, or the setup time of a session or TCP connection.
+    pub latency: Option<Duration>,
+}
+
 impl Run {
+    /// Iterates over the requests and TCP connections that have ended.
+    pub fn finished(&self) -> impl Iterator<Item = Finished> {
+        let requests = self.requests().map(|record| {
+            let answered = if self.case.load.sessions {
+                record.head.or(Some(record.ended))
+            } else {
+                self.is_plain(record).then_some(record.ended)
+            };
+            Finished {
+                id: record.id,
+                due: record.due,
+                ended: record.ended,
+                has_failed: self.has_failed_unplanned(record),
+                latency: answered.map(|at| at.since(record.due)),
+            }
+        });
+        requests.chain(self.tcp_client_records().map(|(_, _, record)| Finished {
+            id: record.id,
+            due: record.began,
+            ended: record.ended,
+            has_failed: self.has_tcp_failed_unplanned(record),
+            latency: Some(record.decided.since(record.began)),
+        }))
+    }
+
     /// Returns the results of the requests and TCP connections that have ended.
     pub fn outcomes(&self) -> Outcomes {
         let mut outcomes = Outcomes::default();
-        for record in self.requests() {
-            if self.has_failed_unplanned(record) {
-                outcomes.failed.push((record.ended, record.id));
+        for Finished { id, ended, has_failed, latency, .. } in self.finished() {
+            if has_failed {
+                outcomes.failed.push((ended, id));
             }
-            if self.is_plain(record) {
-                outcomes.latencies.push((record.ended.since(record.due), record.id));
+            if let Some(latency) = latency {
+                outcomes.latencies.push((latency, id));
             }
-        }
-        for (_, _, record) in self.tcp_client_records() {
-            if self.has_tcp_failed_unplanned(record) {
-                outcomes.failed.push((record.ended, record.id));
-            }
-            outcomes.latencies.push((record.decided.since(record.began), record.id));
         }
         outcomes.failed.sort_unstable();
         outcomes.latencies.sort_unstable();

@@ -352,6 +352,9 @@ impl Run {
         let Some(instance) = self.instances.current_mut(member) else { return };
         instance.ended = Some(self.world.now());
         instance.exit = Some(exit);
+        if exit != Exit::Drained {
+            self.world.keep_listeners(instance.process, false);
+        }
         if exit == Exit::PowerLoss {
             self.world.power_off(instance.process);
             self.disk(member).inspect(|disk| disk.lose_power());
@@ -383,6 +386,7 @@ impl Run {
                 self.world.send(machine, gossip::Order::Leave);
             }
             Role::Node => {
+                self.world.keep_listeners(instance.process, self.case.keeps_sockets(back));
                 self.world.send(machine, Message::drain());
                 self.observe_last_nodes();
             }

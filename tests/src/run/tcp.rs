@@ -3,7 +3,7 @@
 use super::Run;
 use super::boot::PORTS;
 use crate::actors::ActorClock;
-use crate::actors::tcp::{Opening, Plans, TcpOutcome, TcpPeer, TcpRecord, opening};
+use crate::actors::tcp::{Opening, Plans, TcpArrival, TcpOutcome, TcpPeer, TcpRecord, opening};
 use crate::case::{Kind, Member, Role, TcpWay};
 use crate::draw::Draw as _;
 use crate::kernel::{Location, MachineId, ProcessId};
@@ -18,8 +18,7 @@ use pico_core::{Instant, Seed};
 impl Run {
     /// Returns the plans of the TCP connections.
     pub fn tcp_plans(&self) -> Plans {
-        let seed = Seed::from_u64(self.case.seed).fork("tcp");
-        Plans::new(seed, self.case.shape.endpoints, &self.case.load)
+        Plans::new(&self.case)
     }
 
     /// Returns the TCP clients or services, including those that have exited.
@@ -49,6 +48,20 @@ impl Run {
         clients.flat_map(|&(host, machine)| {
             self.world.host::<TcpPeer>(machine).records().iter().map(move |it| (host, machine, it))
         })
+    }
+
+    /// Iterates over the connections that have reached a service, each with its host and state machine.
+    pub fn tcp_arrivals(&self) -> impl Iterator<Item = (Member, MachineId, &TcpArrival)> {
+        let services = self.tcp_machines.iter().filter(|(host, _)| host.role == Role::Service);
+        services.flat_map(|&(host, machine)| {
+            self.world.host::<TcpPeer>(machine).arrivals().iter().map(move |it| (host, machine, it))
+        })
+    }
+
+    /// Iterates over the state machines of TCP clients, services and forwarders, each with its host.
+    pub fn tcp_hosts(&self) -> impl Iterator<Item = (Member, MachineId)> {
+        let forwarders = self.forwarders.iter().map(|(id, it)| (self.client_of(*id), it.machine));
+        self.tcp_machines.iter().copied().chain(forwarders)
     }
 
     /// Describes a client's finished connection as a visit.
@@ -164,7 +177,7 @@ impl Run {
     /// Decides where a client connects to, and what it sends first.
     fn tcp_opening(&self, id: u64, late: bool) -> Opening {
         let (way, index) = (self.tcp_way(id), self.tcp_plans().of(id).endpoint);
-        // A late client must succeed at its only attempt, so it avoids hosts that are gone.
+        // A late client must succeed at its first attempt, so it avoids hosts that are gone.
         let is_usable = |host: &Member| !late || self.instances.current(*host).is_some();
         let shape = &self.case.shape;
         let mut hosts = shape.entry_points(self.client_of(id));
@@ -177,16 +190,23 @@ impl Run {
         if hosts.iter().any(is_usable) {
             hosts.retain(is_usable);
         }
-        let ip = hosts[usize::try_from(id).expect("the ID is small") % hosts.len()].ip();
-        let to =
-            if way == TcpWay::FixedPort { fixed_port(ip, index) } else { (ip, PORTS[0].1).into() };
+        // Real clients try every address. The invariants of other cases require more: that a
+        // connection succeeds at whichever node it is sent to.
+        if !self.case.is_deployment() {
+            hosts = vec![hosts[usize::try_from(id).expect("the ID is small") % hosts.len()]];
+        }
+        let address = |host: Member| {
+            let ip = host.ip();
+            if way == TcpWay::FixedPort { fixed_port(ip, index) } else { (ip, PORTS[0].1).into() }
+        };
+        let to: Vec<SocketAddr> = hosts.into_iter().map(address).collect();
 
         let mut bytes = Vec::new();
         if self.is_unnamed(id) {
             bytes.extend(b"PROXY UNKNOWN\r\n");
         } else if self.sends_proxy_header(way) {
             let encode = if id.is_multiple_of(2) { encode_v1 } else { encode_v2 };
-            bytes = encode(SocketAddr::new(proxied_address(id), 50_000), to);
+            bytes = encode(SocketAddr::new(proxied_address(id), 50_000), to[0]);
         }
         let endpoint = &self.work.endpoints[index];
         let host = host_name(endpoint, self.tcp_visitor(id).uses_domain);
@@ -224,7 +244,8 @@ impl Run {
             && !self.sends_proxy_header(way)
     }
 
-    fn tcp_way(&self, id: u64) -> TcpWay {
+    /// Returns the way in of a connection.
+    pub(crate) fn tcp_way(&self, id: u64) -> TcpWay {
         let ways = &self.case.shape.tcp_ways;
         let nth =
             Seed::from_u64(self.case.seed).fork_at("tcp-way", id).into_rng().index(ways.len());

@@ -203,6 +203,48 @@ fn output_does_not_replace_another_kind_of_file() {
     }
 }
 
+fn report_data(html: &str) -> Value {
+    let data = html.split("id=\"data\">").nth(1).and_then(|rest| rest.split("</script>").next());
+    serde_json::from_str(data.expect("the page embeds its data")).expect("the data is JSON")
+}
+
+#[test]
+fn run_and_report_list_the_same_failed_connections() {
+    let page = temp_file("connections.html");
+    let case =
+        ["--failure", "crash", "--nodes", "1", "--set", "shape.tcp=true", "--set", "load.every=1s"];
+    let (stdout, object) = both(&[&["run"], &case[..]].concat());
+    let failed = object["failed"].as_array().expect("a list");
+    let first = failed.iter().filter_map(|it| it["scheduled_s"].as_f64()).reduce(f64::min);
+    let first = first.expect("a single server has no failover");
+    assert!(stdout.contains(&format!("scheduled from {first:.1} s")), "{stdout}");
+    sim(&[&["report", "-o", as_text(&page)], &case[..]].concat());
+    let data = report_data(&std::fs::read_to_string(&page).expect("the report was written"));
+    let connections = data["requests"].as_array().expect("a list");
+    assert_eq!(connections.iter().filter(|it| it["class"] == "cut").count(), failed.len());
+    assert_eq!(data["heading"]["has_failures"], true);
+}
+
+#[test]
+fn setting_without_effect_is_an_error() {
+    let file = temp_file("without-effect.yaml");
+    std::fs::write(&file, "shape: { tcp: true, forwarders: true }").unwrap();
+    for (arguments, key) in [
+        (&["rehearse", as_text(&file)][..], "shape.forwarders"),
+        (&["rehearse", "--set", "shape.standby=true"], "shape.standby"),
+        (&["rehearse", "--set", "shape.tcp=true", "--set", "load.kinds=[events]"], "load.kinds"),
+        (&["rehearse", "--for", "5m"], "--for"),
+        (&["run", "--failure", "crash", "--set", "heal=5m"], "heal"),
+        (&["run", "--scenario", "calm", "--set", "shape.tcp-ways=[connect]"], "shape.tcp-ways"),
+    ] {
+        let output = sim(arguments);
+        assert_eq!(code(&output), 2, "{arguments:?}");
+        assert!(text(&output.stderr).contains(&format!("{key} has no effect")), "{output:?}");
+    }
+    // A generated case can have such keys, and its file must stay readable.
+    assert_eq!(code(&sim(&["run", as_text(&file), "--show"])), 0);
+}
+
 #[test]
 fn report_is_a_self_contained_html_page() {
     let page = temp_file("report.html");
@@ -212,9 +254,7 @@ fn report_is_a_self_contained_html_page() {
     for outside in ["http://", "https://", " src=", "@import", "url("] {
         assert!(!html.contains(outside), "the page asks for {outside}");
     }
-    let data = html.split("id=\"data\">").nth(1).and_then(|rest| rest.split("</script>").next());
-    let data: Value =
-        serde_json::from_str(data.expect("the page embeds its data")).expect("the data is JSON");
+    let data = report_data(&html);
     assert!(data["requests"].as_array().is_some_and(|all| !all.is_empty()));
     assert!(data["messages"].as_array().is_some_and(|all| !all.is_empty()));
     let lanes = data["lanes"].as_array().map(Vec::len);
@@ -224,7 +264,7 @@ fn report_is_a_self_contained_html_page() {
 #[test]
 fn report_counts_the_failed_and_the_slow_requests_of_the_readmes_example() {
     let page = temp_file("zone-loss.html");
-    let case = ["--deployment", "--failure", "zone-loss", "--seed", "7"];
+    let case = ["--agents", "2", "--failure", "zone-loss", "--seed", "7"];
     let output = sim(&[&["report", "-o", as_text(&page)], &case[..]].concat());
     let printed = text(&output.stdout);
     assert!(printed.contains("2 failed, 17 over 1 s"), "update the README too: {printed}");
@@ -526,6 +566,8 @@ fn rehearsal_has_a_row_per_failure_and_its_expectations_set_the_exit_code() {
     let failed = |name: &str| &rows.iter().find(|row| row["failure"] == name).unwrap()["failed"];
     assert_eq!((rows.len(), &failed("none")["max"]), (7, &0.into()));
     assert!(failed("crash")["min"].as_u64() > Some(0), "a single server has no failover");
+    let cut = |row: &Value| ["websockets_cut", "forwards_cut"].map(|key| row[key]["max"].as_u64());
+    assert_eq!([cut(&rows[0]), cut(&rows[1])], [[Some(0), Some(0)], [Some(12), Some(0)]]);
 
     let output = rehearse(&["--failure", "crash", "--set", "expect.failed=0", "--json"]);
     assert_eq!(code(&output), 1);

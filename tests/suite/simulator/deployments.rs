@@ -3,9 +3,10 @@
 use crate::simulator::kit::{play, play_untraced};
 use core::time::Duration;
 use pico_sim::actors::Outcome;
-use pico_sim::case::{Case, Member, Role, StandardFailure};
+use pico_sim::actors::tcp::TcpOutcome;
+use pico_sim::case::{Case, Member, Role, Sessions, StandardFailure};
 use pico_sim::explain::Explanation;
-use pico_sim::run::Run;
+use pico_sim::run::{Finished, Forwarding, Run};
 use std::path::PathBuf;
 
 fn file(name: &str, text: &str) -> PathBuf {
@@ -80,7 +81,7 @@ fn first_listener_of_an_agent_file_supplies_the_service_keys() {
 #[test]
 fn configured_heartbeat_decides_how_long_requests_hang() {
     let longest = |heartbeat: &str| {
-        let mut case = case("config: {}\nshape: { nodes: 1, clients: 1 }\nwarm-up: 2s");
+        let mut case = case("config: {}\nshape: { nodes: 1, agents: 2, clients: 1 }\nwarm-up: 2s");
         case.set(&format!("config.server.upstream.heartbeat={heartbeat}")).unwrap();
         case.set("load.every=40ms").unwrap();
         StandardFailure::AgentLoss.apply(&mut case);
@@ -223,4 +224,90 @@ fn restarted_node_has_the_keys_of_the_rollout() {
     let timed_out = |outcome: &Outcome| matches!(outcome, Outcome::Error { status: 504, .. });
     let outcomes: Vec<_> = run.requests().map(|request| timed_out(&request.outcome)).collect();
     assert_eq!((outcomes.first(), outcomes.last()), (Some(&false), Some(&true)));
+}
+
+/// Plays a standard failure of a deployment with a short grace period.
+fn rehearse(text: &str, failure: StandardFailure, sessions: Option<Sessions>) -> Run {
+    let mut case =
+        case(&format!("config: {{ server: {{ grace-period: 8s }} }}\nwarm-up: 5s\n{text}"));
+    failure.apply(&mut case);
+    if let Some(sessions) = sessions {
+        sessions.apply(&mut case);
+    }
+    play(case)
+}
+
+#[test]
+fn tcp_client_tries_the_next_node_and_resets_nothing_on_purpose() {
+    let text = "shape: { tcp: true, tcp-ways: [connect, fixed-port] }\nload: { every: 1s }";
+    let run = rehearse(text, StandardFailure::Crash, None);
+    let records: Vec<_> = run.tcp_client_records().map(|(_, _, record)| record).collect();
+    assert!(records.iter().any(|record| !record.tried.is_empty()));
+    assert!(records.iter().all(|record| record.is_established));
+    let resets = records.iter().filter(|record| record.outcome != TcpOutcome::Complete);
+    assert_eq!(resets.count(), run.outcomes().failed.len());
+}
+
+#[test]
+fn restart_cuts_websockets_but_no_forwarded_connection() {
+    for text in ["shape: { nodes: 1 }", "shape: { nodes: 2 }"] {
+        let [websockets, forwards] = [Sessions::Websocket, Sessions::Forward]
+            .map(|sessions| rehearse(text, StandardFailure::RollingRestart, Some(sessions)));
+        assert_eq!(websockets.outcomes().failed.len(), 12, "{text}");
+        assert_eq!((forwards.finished().count(), forwards.outcomes().failed.len()), (12, 0));
+        assert!(forwards.forwarders.values().all(Forwarding::has_survived), "{text}");
+    }
+}
+
+#[test]
+fn upgrades_and_event_streams_of_a_deployment_outlast_the_grace_period() {
+    for kind in ["upgrade", "events"] {
+        let text = format!("shape: {{ nodes: 2 }}\nload: {{ every: 250ms, kinds: [{kind}] }}");
+        let run = rehearse(&text, StandardFailure::RollingRestart, None);
+        let is_cut_late = |it: &Finished| it.has_failed && it.ended.since(it.due).as_secs() >= 8;
+        assert!(run.finished().any(|finished| is_cut_late(&finished)), "{kind}");
+    }
+}
+
+#[test]
+fn single_server_keeps_its_sockets_only_during_a_restart() {
+    let refusals = |fault: &str| {
+        let text = format!(
+            "config: {{}}\nshape: {{ nodes: 1, disk: true }}\nwarm-up: 2s\nheal: 20s\nfaults: [{fault}]"
+        );
+        let run = play_untraced(case(&text));
+        let refused = run.requests().filter(|request| request.outcome == Outcome::Unreachable);
+        (refused.count() > 0, run.outcomes().failed.is_empty())
+    };
+    assert_eq!(refusals("{ fault: stop, who: nodes, at: 4s, back: 1s }"), (false, true));
+    assert_eq!(refusals("{ fault: stop, who: nodes, at: 4s, back: 10s }"), (true, false));
+    assert_eq!(refusals("{ fault: crash, who: nodes, at: 4s, back: 1s }"), (true, false));
+}
+
+#[test]
+fn deployment_has_one_agent_unless_its_file_implies_two() {
+    for (text, agents) in [
+        ("config: {}", 1),
+        ("config: {}\nseed: 3", 2),
+        ("config: {}\nshape: { endpoints: 2 }", 2),
+        ("config: {}\nfaults: [{ fault: crash, who: agent-1, at: 30s }]", 2),
+        (&Case::deployment().short_text(), 1),
+    ] {
+        assert_eq!(case(text).shape.agents, agents, "{text}");
+    }
+}
+
+#[test]
+fn explanation_of_a_connection_follows_it_to_the_lost_agent() {
+    let run = rehearse("shape: { nodes: 1 }", StandardFailure::AgentLoss, Some(Sessions::Forward));
+    let overview = Explanation::of(&run, Some(0)).unwrap().overview.unwrap();
+    let positions = [
+        "pico forward on client-0 connected to node-0",
+        "node-0 forwarded it to agent-0",
+        "service-0 received it",
+        "agent-0 lost power",
+        "the connection was reset",
+    ]
+    .map(|part| overview.find(part));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{positions:?}: {overview}");
 }

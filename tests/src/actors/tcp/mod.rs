@@ -5,22 +5,25 @@
 //! every byte.
 
 mod plan;
+mod record;
 mod way;
 
 pub use plan::{Plan, Plans, Script};
+pub use record::{TcpArrival, TcpOutcome, TcpRecord};
 pub use way::opening;
 
 use super::ActorClock;
+use super::addresses::Addresses;
 use crate::case::TcpWay;
 use crate::rules::host_name;
-use core::net::{IpAddr, SocketAddr};
+use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
 use pico_core::internal::postgres::{ACCEPT_TLS, SSL_REQUEST};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use way::{Framing, client_hello, split_hello};
 
 /// A client or a service of TCP endpoints.
@@ -33,6 +36,8 @@ pub struct TcpPeer {
     openings: BTreeMap<u64, Opening>,
     /// The periods of simulation time in which a service resets each new connection.
     sick: Vec<Range<Instant>>,
+    addresses: Addresses,
+    arrivals: Vec<TcpArrival>,
     records: Vec<TcpRecord>,
 }
 
@@ -43,8 +48,8 @@ pub struct Opening {
     pub id: u64,
     /// The way in.
     pub way: TcpWay,
-    /// The address to connect to.
-    pub to: SocketAddr,
+    /// The addresses, which the client tries until one accepts the connection.
+    pub to: Vec<SocketAddr>,
     /// The transport.
     pub transport: Transport,
     /// The first bytes to send.
@@ -53,46 +58,15 @@ pub struct Opening {
     pub host: String,
 }
 
-/// How a connection ended at one of its ends. All times are simulation time.
-#[derive(Clone, Debug)]
-pub struct TcpRecord {
-    /// The connection's ID.
-    pub id: u64,
-    /// This end's ID for the socket.
-    pub conn: ConnId,
-    /// How it ended.
-    pub outcome: TcpOutcome,
-    /// The address that a client connected to.
-    pub to: Option<IpAddr>,
-    /// The status of the node's HTTP response, if a client received one.
-    pub status: Option<u16>,
-    /// Whether the connection is known to have reached a service.
-    pub is_established: bool,
-    /// When the connection was opened.
-    pub began: Instant,
-    /// When the connection was established, or else when it ended.
-    pub decided: Instant,
-    /// When the connection ended.
-    pub ended: Instant,
-}
-
-/// The ways in which a connection can end.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum TcpOutcome {
-    /// All bytes and a FIN arrived, and were sent.
-    Complete,
-    /// The node refused the connection, or could not be reached.
-    Refused,
-    /// The connection was reset or timed out.
-    Broken,
-    /// A byte was wrong, or a FIN arrived early.
-    Wrong(String),
-}
-
 /// The state of one end of a connection.
 #[derive(Debug, Default)]
 pub struct Progress {
     id: Option<u64>,
+    /// The address that a client has dialed last.
+    to: Option<SocketAddr>,
+    /// The addresses that remain to be tried.
+    untried: VecDeque<SocketAddr>,
+    tried: Vec<ConnId>,
     /// The bytes received before the planned ones, or `None` once those have begun.
     opening: Option<Vec<u8>>,
     /// Whether the TLS negotiation of PostgreSQL has taken place.
@@ -111,8 +85,12 @@ pub struct Progress {
 pub enum Timer {
     /// Opens the connection with this ID.
     Open(u64),
-    /// Ends a pause.
+    /// Gives up on an address.
+    Connect(ConnId),
+    /// Ends the first pause.
     Resume(ConnId),
+    /// Ends a later pause.
+    Send(ConnId),
     /// Gives up on a connection.
     Expire(ConnId),
 }
@@ -135,7 +113,21 @@ impl TcpPeer {
             io.timers.set(Timer::Open(opening.id), clock.local() + interval * nth);
         }
         let openings = openings.into_iter().map(|opening| (opening.id, opening)).collect();
-        Self { io, plans, clock, openings, sick: Vec::new(), records: Vec::new() }
+        Self {
+            io,
+            plans,
+            clock,
+            openings,
+            sick: Vec::new(),
+            addresses: Addresses::default(),
+            arrivals: Vec::new(),
+            records: Vec::new(),
+        }
+    }
+
+    /// Returns the connections that have reached a service, including those that are still open.
+    pub fn arrivals(&self) -> &[TcpArrival] {
+        &self.arrivals
     }
 
     /// Returns the finished connections. A service records only those whose ID arrived.
@@ -161,17 +153,47 @@ impl TcpPeer {
     }
 
     fn open(&mut self, id: u64) {
-        let Opening { way, to, transport, ref bytes, .. } = self.openings[&id];
+        let Opening { way, ref to, ref bytes, .. } = self.openings[&id];
         let mut socket = Raw::default();
         socket.outbox.put(bytes);
         if self.is_eager(id) {
             socket.outbox.put(&id.to_be_bytes());
         }
         let (opening, framing, began) = (Some(Vec::new()), Framing::new(way), self.io.clock.now());
-        let progress = Progress { id: Some(id), opening, framing, began, ..Progress::default() };
+        let untried = self.addresses.order(began, to.clone());
+        let progress =
+            Progress { id: Some(id), untried, opening, framing, began, ..Progress::default() };
+        self.dial(socket, progress);
+    }
+
+    /// Connects to the next address. Only the kernel's timeout applies to the last one.
+    fn dial(&mut self, socket: Raw, mut progress: Progress) {
+        let id = progress.id.expect("a client knows the ID");
+        let to = progress.untried.pop_front().expect("an address remains");
+        progress.to = Some(to);
+        let now = self.io.clock.now();
+        let timeout = self.addresses.dial(now, to);
+        let has_more = !progress.untried.is_empty();
+        let expiry = progress.began + self.plans.lifetime_max();
         let conn = self.io.reserve(socket, progress);
-        self.io.actions.push_back(Action::Dial { conn, to, wire: transport });
-        self.io.timers.set(Timer::Expire(conn), began + LIFETIME_MAX);
+        self.io.actions.push_back(Action::Dial { conn, to, wire: self.openings[&id].transport });
+        self.io.timers.set(Timer::Expire(conn), expiry);
+        if has_more {
+            self.io.timers.set(Timer::Connect(conn), now + timeout);
+        }
+    }
+
+    /// Handles a failed connection attempt.
+    fn try_next_address(&mut self, conn: ConnId) {
+        let has_more = self.io.conns.get(conn).is_some_and(|held| !held.untried.is_empty());
+        if !has_more {
+            self.record(conn, TcpOutcome::Refused);
+        }
+        self.clear_timers(conn);
+        if let Some(mut held) = self.io.forget(conn).filter(|_| has_more) {
+            held.own.tried.push(conn);
+            self.dial(held.machine, held.own);
+        }
     }
 
     /// Consumes the greeting or the ID. Returns the bytes that follow, once the opening is complete.
@@ -213,6 +235,7 @@ impl TcpPeer {
                 progress.id = Some(id);
                 return Err(TcpOutcome::Wrong("the ClientHello was changed".into()));
             }
+            self.arrivals.push(TcpArrival { id, conn, began: self.clock.read(progress.began) });
             (id, rest.to_vec())
         };
         let (now, sends_id) = (self.io.clock.now(), progress.id.is_some() && !self.is_eager(id));
@@ -275,16 +298,23 @@ impl TcpPeer {
         let Some(held) = self.io.conns.get(conn) else { return };
         let is_ready = held.opening.is_none() && !held.paused && held.machine.outbox.is_empty();
         let Some(id) = held.id.filter(|_| is_ready) else { return };
+        if self.io.timers.get(Timer::Send(conn)).is_some() {
+            return;
+        }
         let own = self.scripts(id).0;
         let held = self.io.conns.get_mut(conn).expect("the connection is open");
         if own.waits_for_fin && !held.got_fin {
             return;
         }
         if held.sent < own.bytes {
-            let end = own.bytes.min(held.sent + PIECE_MAX);
+            let end = own.bytes.min(held.sent + PIECE_MAX.min(own.pace.until_pause(held.sent)));
             let piece: Vec<_> = (held.sent..end).map(|offset| own.byte(offset)).collect();
             held.own.framing.send(&mut held.machine.outbox, &piece);
             held.sent = end;
+            let pause = own.pace.pause_at(end);
+            if end < own.bytes && !pause.is_zero() {
+                self.io.timers.set(Timer::Send(conn), self.io.clock.now() + pause);
+            }
         } else if own.resets {
             self.end(conn, TcpOutcome::Broken);
         } else if held.own.framing.finish(&mut held.machine.outbox) {
@@ -304,8 +334,9 @@ impl TcpPeer {
         self.records.push(TcpRecord {
             id,
             conn,
+            tried: held.tried.clone(),
             outcome,
-            to: self.openings.get(&id).map(|opening| opening.to.ip()),
+            to: held.to.map(|to| to.ip()),
             status: held.framing.status,
             is_established: held.established.is_some(),
             began: self.clock.read(held.began),
@@ -316,9 +347,14 @@ impl TcpPeer {
 
     fn end(&mut self, conn: ConnId, outcome: TcpOutcome) {
         self.record(conn, outcome);
-        self.io.timers.clear(Timer::Resume(conn));
-        self.io.timers.clear(Timer::Expire(conn));
+        self.clear_timers(conn);
         self.close(conn);
+    }
+
+    fn clear_timers(&mut self, conn: ConnId) {
+        for timer in [Timer::Connect, Timer::Resume, Timer::Send, Timer::Expire] {
+            self.io.timers.clear(timer(conn));
+        }
     }
 }
 
@@ -347,14 +383,17 @@ impl App for TcpPeer {
             let (opening, began) = (Some(Vec::new()), self.io.clock.now());
             let progress = Progress { opening, began, ..Progress::default() };
             self.io.accept(conn, socket, progress);
-            self.io.timers.set(Timer::Expire(conn), self.io.clock.now() + LIFETIME_MAX);
+            self.io.timers.set(Timer::Expire(conn), began + self.plans.lifetime_max());
             if is_sick {
                 self.end(conn, TcpOutcome::Broken);
             }
+        } else if let Input::Connected { conn, .. } = input {
+            self.io.timers.clear(Timer::Connect(conn));
+            if let Some(to) = self.io.conns.get(conn).and_then(|held| held.to) {
+                self.addresses.mark_reachable(to);
+            }
         } else if let Input::Unreachable { conn, .. } = input {
-            self.record(conn, TcpOutcome::Refused);
-            self.io.timers.clear(Timer::Expire(conn));
-            self.io.forget(conn);
+            self.try_next_address(conn);
         }
     }
 
@@ -368,7 +407,14 @@ impl App for TcpPeer {
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Open(id) => self.open(id),
-            Timer::Resume(conn) => {
+            Timer::Connect(conn) => {
+                if let Some(to) = self.io.conns.get(conn).and_then(|held| held.to) {
+                    self.addresses.mark_timed_out(self.io.clock.now(), to);
+                }
+                self.io.actions.push_back(Action::Close(conn));
+                self.try_next_address(conn);
+            }
+            Timer::Resume(conn) | Timer::Send(conn) => {
                 self.io.conns.get_mut(conn).expect("the connection is open").paused = false;
                 self.advance(conn);
                 self.tell(conn);
@@ -387,5 +433,3 @@ const GREETING: u8 = ACCEPT_TLS[0];
 const PIECE_MAX: usize = 20_000;
 /// How long a connection stays open after both directions have ended.
 const LINGER: Duration = Duration::from_secs(10);
-/// The time after which an end gives up on a connection.
-const LIFETIME_MAX: Duration = Duration::from_mins(15);

@@ -1,6 +1,7 @@
 //! What the two ends of a simulated TCP connection send.
 
-use crate::case::Load;
+use crate::actors::{Lifetimes, Pace};
+use crate::case::Case;
 use crate::draw::Draw as _;
 use core::time::Duration;
 use pico_core::Seed;
@@ -11,6 +12,10 @@ pub struct Plans {
     seed: Seed,
     endpoints: usize,
     bytes_max: usize,
+    /// Whether some ends reset their connection on purpose. Those of a deployment never do.
+    has_resets: bool,
+    /// How long the connections stay open, if they are sessions.
+    lifetimes: Option<Lifetimes>,
 }
 
 /// The plan of one connection.
@@ -36,28 +41,53 @@ pub struct Script {
     /// Whether this end sends only after the peer's FIN, which requires half-close.
     pub(super) waits_for_fin: bool,
     /// How long this end neither reads nor writes at first.
-    pub(super) pause: Duration,
+    pub pause: Duration,
+    /// The later pauses, in which this end only reads.
+    pub pace: Pace,
     /// Distinguishes these bytes from those of other connections and of the opposite direction.
     key: u64,
 }
 
 impl Plans {
-    /// Creates the plans for `endpoints` endpoints.
-    pub fn new(seed: Seed, endpoints: usize, load: &Load) -> Self {
-        Self { seed, endpoints, bytes_max: load.body_bytes }
+    /// Creates the plans of a case.
+    pub fn new(case: &Case) -> Self {
+        Self {
+            seed: Seed::from_u64(case.seed).fork("tcp"),
+            endpoints: case.shape.endpoints,
+            bytes_max: case.load.body_bytes,
+            has_resets: !case.is_deployment(),
+            lifetimes: Lifetimes::of(case).filter(|_| case.load.sessions),
+        }
+    }
+
+    /// Returns the time after which an end gives up on a connection.
+    pub(super) fn lifetime_max(&self) -> Duration {
+        LIFETIME_MAX + self.lifetimes.map(Lifetimes::load_time).unwrap_or_default()
     }
 
     /// Returns the plan of connection `id`.
     pub fn of(&self, id: u64) -> Plan {
         let mut rng = self.seed.fork_at("connection", id).into_rng();
         let (waits, resets) = (rng.index(4), rng.index(12));
-        let [client, service] = [0, 1].map(|end| Script {
+        let mut scripts = [0, 1].map(|end| Script {
             bytes: rng.piece(self.bytes_max + 1) - 1,
-            resets: resets == end,
+            resets: self.has_resets && resets == end,
             waits_for_fin: waits == end,
             pause: *rng.pick(&PAUSES),
+            pace: Pace::STEADY,
             key: rng.next_u64(),
         });
+        if let Some(lifetimes) = self.lifetimes {
+            scripts = scripts.map(|script| Script {
+                bytes: lifetimes.bytes(id),
+                resets: false,
+                waits_for_fin: false,
+                pause: Duration::ZERO,
+                pace: Lifetimes::PACE,
+                key: script.key,
+            });
+        }
+        let [client, service] = scripts;
         Plan { endpoint: rng.index(self.endpoints), eager: rng.chance(1, 2), client, service }
     }
 }
@@ -69,6 +99,7 @@ impl Script {
     }
 }
 
+const LIFETIME_MAX: Duration = Duration::from_mins(15);
 /// The longest pause exceeds every HTTP timeout, none of which may apply to TCP.
 const PAUSES: [Duration; 8] = {
     let mut pauses = [Duration::ZERO; 8];

@@ -1,6 +1,6 @@
 //! Network effects of process crashes, power loss and power restoration.
 
-use super::{EventQueue, NEVER, Net, Socket};
+use super::{EventQueue, Listener, NEVER, Net, Socket};
 use crate::case::Way;
 use crate::kernel::ProcessId;
 use pico_core::Instant;
@@ -41,8 +41,12 @@ impl Net {
     fn leave(&mut self, now: Instant, process: ProcessId) -> Vec<Socket> {
         self.cancel_all(now, process);
         self.unbind(process);
+        let is_kept = |listener: &Listener| listener.process == process && listener.is_kept;
         let mut sockets = Vec::new();
         for (key, link) in self.links.iter() {
+            if link.queued && self.listeners.get(&link.to).is_some_and(is_kept) {
+                continue;
+            }
             for way in [Way::Up, Way::Down] {
                 if link.end(way).process == process && link.end(way).open {
                     sockets.push(Socket { link: key, way });
@@ -53,7 +57,7 @@ impl Net {
         for socket in &sockets {
             self.hit(socket.link);
         }
-        self.listeners.retain(|_, listener| listener.process != process);
+        self.listeners.retain(|_, listener| listener.process != process || listener.is_kept);
         sockets
     }
 }

@@ -22,6 +22,10 @@ pub(in crate::kernel) struct Listener {
     pub(super) waiting: usize,
     /// The earliest time for the next connection, if the rate of connections is limited.
     next_accept: Instant,
+    /// Whether a supervisor holds the socket, so that it stays open without a state machine.
+    pub(super) is_kept: bool,
+    /// The established connections that wait for the next process.
+    parked: Vec<Key>,
 }
 
 /// An established connection that waits to be accepted.
@@ -37,18 +41,45 @@ pub(in crate::kernel) struct Incoming {
 }
 
 impl Net {
-    /// Opens a listener at `addr`, shared by the state machines listed in `machines`.
+    /// Opens a listener at `addr`, shared by the state machines listed in `machines`. Returns the
+    /// connections that have waited for it, if the previous process has left the socket open.
     pub(in crate::kernel) fn listen(
         &mut self,
         process: ProcessId,
         addr: SocketAddr,
         (port, index): (Port, Option<usize>),
         machines: Vec<MachineId>,
-    ) {
-        self.listeners.insert(
-            addr,
-            Listener { process, port, index, machines, waiting: 0, next_accept: Instant::ZERO },
-        );
+    ) -> Vec<(MachineId, Incoming)> {
+        let kept = self.listeners.remove(&addr).filter(|listener| listener.is_kept);
+        let (waiting, parked) = kept.map(|kept| (kept.waiting, kept.parked)).unwrap_or_default();
+        let listener = Listener {
+            process,
+            port,
+            index,
+            machines,
+            waiting,
+            next_accept: Instant::ZERO,
+            is_kept: false,
+            parked: Vec::new(),
+        };
+        self.listeners.insert(addr, listener);
+        parked.into_iter().filter_map(|link| self.enqueue(link)).collect()
+    }
+
+    /// Sets whether the current listeners of a process stay open until its next start.
+    pub(in crate::kernel) fn keep_listeners(&mut self, process: ProcessId, is_kept: bool) {
+        for listener in self.listeners.values_mut().filter(|it| it.process == process) {
+            listener.is_kept = is_kept;
+        }
+    }
+
+    /// Leaves an established connection in the backlog if its listener waits for the next process.
+    /// Returns whether it does.
+    pub(super) fn park(&mut self, link: Key) -> bool {
+        let listener = self.links.get(link).and_then(|link| self.listeners.get_mut(&link.to));
+        let Some(listener) = listener.filter(|it| it.machines.is_empty()) else { return false };
+        listener.parked.push(link);
+        true
     }
 
     /// Closes the listener at `addr`, if there is one.
@@ -62,7 +93,7 @@ impl Net {
             if port.is_none_or(|port| listener.port == port) {
                 listener.machines.retain(|other| *other != machine);
             }
-            !listener.machines.is_empty()
+            listener.is_kept || !listener.machines.is_empty()
         });
     }
 

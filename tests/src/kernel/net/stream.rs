@@ -417,6 +417,9 @@ impl Net {
         cause: u64,
         events: EventQueue<'_>,
     ) -> Landed {
+        if self.park(socket.link) {
+            return Landed::Nothing;
+        }
         if let Some((machine, incoming)) = self.enqueue(socket.link) {
             return Landed::Accept(machine, incoming);
         }
