@@ -290,10 +290,10 @@ fn body_that_arrives_after_the_failure_of_its_request_is_captured() {
     let scenes: [(_, &dyn Fn(&mut Rig), _, _); 8] = [
         (allowed, &refuse_connection, "", "ServiceUnreachable false"),
         (("Expect", "100-continue"), &refuse_connection, "100", "ServiceUnreachable false"),
-        (allowed, &is_late, "502{", "."),
-        (("x-pico-client", "198.51.100.1"), &|_| (), "403{", "."),
-        (allowed, &respond("HTTP/1.1 401 No\r\nContent-Length: 2\r\n\r\nno"), "401no", "."),
-        (allowed, &respond("HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"), "404", "."),
+        (allowed, &is_late, "502{", ""),
+        (("x-pico-client", "198.51.100.1"), &|_| (), "403{", ""),
+        (allowed, &respond("HTTP/1.1 401 No\r\nContent-Length: 2\r\n\r\nno"), "401no.", ""),
+        (allowed, &respond("HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"), "404.", ""),
         (allowed, &respond("HTTP/1.1 204 OK\r\nConnection: close\r\n\r\n"), "204.", ""),
         (allowed, &respond("nonsense\r\n\r\n"), "", "BadResponse"),
     ];
@@ -306,6 +306,11 @@ fn body_that_arrives_after_the_failure_of_its_request_is_captured() {
         let call = node.call(&mut rig, "POST", &headers, false);
         scene(&mut rig);
         node.pump(&mut rig);
+        for (_, event) in &node.said {
+            if let StreamEvent::Response { head, .. } = event {
+                assert_eq!(head.fields.get("x-pico-duplex").is_some(), head.status != 100);
+            }
+        }
         let heard = node.heard(call).concat();
         assert!(heard.starts_with(before) && (before.ends_with('{') || heard == before), "{heard}");
         node.say(&mut rig, call, data(b"hel", false));

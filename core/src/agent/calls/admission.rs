@@ -2,7 +2,6 @@
 
 use super::access::{Admitted, Denial};
 use super::context::{CallContext, STOP_SENDING};
-use super::uploads::{Wait, end_of_response};
 use super::{
     Call, CallId, MismatchDetector, PrefixRewrite, Request, access, capture_start, heads, link,
 };
@@ -269,7 +268,12 @@ impl CallContext<'_> {
     }
 
     /// Sends the agent's own response. With a `reason`, the call is logged as refused.
-    fn send_local_response(&mut self, id: CallId, (head, bytes): Reply, reason: Option<Reason>) {
+    fn send_local_response(
+        &mut self,
+        id: CallId,
+        (mut head, bytes): Reply,
+        reason: Option<Reason>,
+    ) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let is_head = call.request.head().is_some_and(|head| head.method == Method::HEAD);
         let end = is_head || bytes.is_empty();
@@ -287,13 +291,13 @@ impl CallContext<'_> {
                 recorder.record_data(tap, self.io.now(), Direction::Response, (&bytes, true));
             }
         });
-        let awaits_upload = self.incomplete_capture(id).is_some();
-        self.send_to_server(id, StreamEvent::Response { head, end: end && !awaits_upload });
+        self.ask_for_request_body(id, &mut head);
+        self.send_to_server(id, StreamEvent::Response { head, end });
         if !end {
-            self.send_to_server(id, StreamEvent::Data { bytes, end: !awaits_upload });
+            self.send_to_server(id, StreamEvent::Data { bytes, end: true });
         }
-        if awaits_upload {
-            return self.finish_after_upload(id, end_of_response(), reason, Wait::AFTER_RESULT);
+        if self.incomplete_capture(id).is_some() {
+            return self.finish_after_upload(id, None, reason);
         }
         if !request_complete {
             self.send_to_server(id, STOP_SENDING);

@@ -1,6 +1,6 @@
 //! The interface of calls to the server, and the end of a call.
 
-use super::{Call, CallId, Calls, Wait};
+use super::{Call, CallId, Calls};
 use crate::agent::io::Io;
 use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::services::Route;
@@ -83,7 +83,7 @@ impl<'a> CallContext<'a> {
             .is_some_and(|call| call.response_progress == ResponseProgress::Ended)
         {
             if self.incomplete_capture(id).is_some() {
-                return self.finish_after_upload(id, STOP_SENDING, None, Wait::AFTER_RESULT);
+                return self.finish_after_upload(id, None, None);
             }
             self.send_to_server(id, STOP_SENDING);
             self.finish(id, None);
@@ -142,12 +142,11 @@ impl<'a> CallContext<'a> {
 
     /// Aborts a call because of `reason`, and sends `reset` to the server.
     pub(super) fn fail(&mut self, id: CallId, reset: Reset, reason: Reason) {
-        let reset = StreamEvent::Reset(reset);
         let can_wait = reason != Reason::Overloaded;
         if can_wait && self.incomplete_capture(id).is_some_and(|tap| tap.may_delay_reset) {
-            return self.finish_after_upload(id, reset, Some(reason), Wait::BEFORE_RESULT);
+            return self.finish_after_upload(id, Some(reset), Some(reason));
         }
-        self.send_to_server(id, reset);
+        self.send_to_server(id, StreamEvent::Reset(reset));
         self.finish(id, Some(reason));
     }
 

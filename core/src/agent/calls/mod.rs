@@ -20,7 +20,6 @@ mod uploads;
 pub(super) use context::CallContext;
 pub(super) use diagnosis::Diagnostics;
 pub(super) use request::Request;
-pub(super) use uploads::Wait;
 
 use super::backends::{Backend, BackendKey};
 use super::capture::exchange::{Start, copy_request};

@@ -1,8 +1,7 @@
 //! The forwarding of a service's response to the server.
 
 use super::diagnosis::report_mismatch;
-use super::uploads::end_of_response;
-use super::{CallContext, CallId, Wait, link};
+use super::{CallContext, CallId, link};
 use crate::access::caching::disable_shared_caching;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::admitted::Proof;
@@ -13,7 +12,7 @@ use crate::agent::uplinks::Uplinks;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::to_u64;
-use crate::protocols::head::{Fields, ResponseHead, is_grpc};
+use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::{Cause, Defect, rules};
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tunnel;
@@ -47,7 +46,6 @@ impl CallContext<'_> {
             (&mut call.capture, &mut self.calls.recorder, interim)
         {
             recorder.record_response_head(tap, self.io.now(), &head, end);
-            tap.wait_before_end = Wait::for_response(&head);
         }
         if !interim {
             let listener = self.listeners.get(call.route.listener);
@@ -105,35 +103,11 @@ impl CallContext<'_> {
             }
             Some(Proof::Password(_) | Proof::User(_) | Proof::Colleague(_)) | None => {}
         }
-        if end
-            && call.capture.is_some()
-            && let Some(wait) = self.wait_before_end(id)
-        {
-            self.reject_without_body(id, head, wait);
-            return true;
+        if call.capture.is_some() && !interim {
+            self.ask_for_request_body(id, &mut head);
         }
         self.send_headers(id, StreamEvent::Response { head, end });
         end && self.end_response(id)
-    }
-
-    /// Returns how long the end of a response can wait for the capture of the request body.
-    fn wait_before_end(&mut self, id: CallId) -> Option<Wait> {
-        self.incomplete_capture(id)?.wait_before_end
-    }
-
-    /// Forwards a response that has no body and rejects the request's, except for its end.
-    #[cold]
-    fn reject_without_body(&mut self, id: CallId, head: ResponseHead, wait: Wait) {
-        if !is_grpc(&head.fields) {
-            self.send_headers(id, StreamEvent::Response { head, end: false });
-            return self.finish_after_upload(id, end_of_response(), None, wait);
-        }
-        // A gRPC status in the headers counts only if the headers end the stream.
-        if let Some(record) = self.calls.get_mut(id).and_then(|call| call.log_record.as_mut()) {
-            record.status = head.status.as_u16();
-        }
-        let last = StreamEvent::Response { head, end: true };
-        self.finish_after_upload(id, last, None, Wait::BEFORE_RESULT);
     }
 
     /// Logs a call whose caller needs no more of the response, and detaches the call from its
@@ -166,16 +140,6 @@ impl CallContext<'_> {
             report_mismatch(self.io, self.listeners, call.route.backend, mismatch);
         }
         self.calls.busy_tunnels.extend(call.count_body_bytes(bytes.len()));
-        if end
-            && call.capture.is_some()
-            && let Some(wait) = self.wait_before_end(id)
-        {
-            if !bytes.is_empty() {
-                self.send_to_server(id, StreamEvent::Data { bytes, end: false });
-            }
-            self.finish_after_upload(id, end_of_response(), None, wait);
-            return true;
-        }
         self.send_to_server(id, StreamEvent::Data { bytes, end });
         end && self.end_response(id)
     }

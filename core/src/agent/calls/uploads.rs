@@ -1,8 +1,8 @@
 //! Captures the rest of a request body after its call has failed or has been refused, so that the
 //! inspector can replay the request.
 //!
-//! A node stops forwarding a body when the agent resets the call or ends an error response. The
-//! agent therefore finishes the call as usual, but withholds its last stream event.
+//! A reset stops the body, so the agent finishes the call as usual, but withholds its reset. A
+//! response does not wait: a header asks the node to keep forwarding the body.
 
 use super::context::STOP_SENDING;
 use super::{CallContext, CallId, access};
@@ -14,7 +14,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, is_grpc};
 use crate::protocols::http1::rules;
-use crate::protocols::rpc::{self, StreamEvent};
+use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::proxy::local_response::Reply;
 use http::{Method, StatusCode};
 
@@ -26,46 +26,21 @@ pub(super) struct Upload {
     tap: CallCapture,
     finished_at: Instant,
     reason: Option<Reason>,
-    /// The withheld event.
-    last: StreamEvent,
-    /// The response that takes the place of a withheld reset if the body is late.
+    /// The withheld reset, or `None` if the response is complete.
+    failure: Option<Reset>,
+    /// The response that takes the place of that reset if the body is late.
     error_response: Option<Reply>,
-    wait: Wait,
     last_data_at: Instant,
-}
-
-/// How long the agent waits for the rest of a body.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::agent) struct Wait {
-    /// The maximum time without data.
-    idle: Duration,
-    total: Duration,
-}
-
-impl Wait {
-    /// Applies while the client lacks the result. Many clients stop sending when they receive an
-    /// error, so the result must not overtake a body that is only a round trip behind.
-    pub(super) const BEFORE_RESULT: Self =
-        Self { idle: Duration::from_millis(250), total: Duration::from_secs(2) };
-    /// Applies when the client has the whole response.
-    pub(super) const AFTER_RESULT: Self =
-        Self { idle: Duration::from_secs(2), total: Duration::from_secs(30) };
-
-    /// Returns the wait before the end of this response, or `None` if the upload can outlive it.
-    pub(super) fn for_response(head: &ResponseHead) -> Option<Self> {
-        if rules::accepts_request_body(head) {
-            None
-        } else if head.fields.get("content-length").is_some() {
-            Some(Self::AFTER_RESULT)
-        } else {
-            Some(Self::BEFORE_RESULT)
-        }
-    }
 }
 
 impl Upload {
     fn deadline(&self) -> Instant {
-        (self.last_data_at + self.wait.idle).min(self.finished_at + self.wait.total)
+        let (idle, total) = if self.failure.is_some() {
+            (RESET_IDLE_TIMEOUT, RESET_TIMEOUT)
+        } else {
+            (UPLOAD_IDLE_TIMEOUT, UPLOAD_TIMEOUT)
+        };
+        (self.last_data_at + idle).min(self.finished_at + total)
     }
 }
 
@@ -78,15 +53,22 @@ impl CallContext<'_> {
         (is_open && tap.awaited_body_bytes.is_some()).then_some(tap)
     }
 
-    /// Finishes a call that has an [incomplete capture](Self::incomplete_capture), and sends `last`
-    /// once the request body has arrived.
+    /// Asks the node to forward the request body beyond this response, if the capture needs it.
+    #[cold]
+    pub(super) fn ask_for_request_body(&mut self, id: CallId, head: &mut ResponseHead) {
+        if self.incomplete_capture(id).is_some() {
+            mark_duplex(head);
+        }
+    }
+
+    /// Finishes a call that has an [incomplete capture](Self::incomplete_capture), and keeps its
+    /// stream open for the request body. Without a `failure`, the response must be complete.
     #[cold]
     pub(super) fn finish_after_upload(
         &mut self,
         id: CallId,
-        last: StreamEvent,
+        failure: Option<Reset>,
         reason: Option<Reason>,
-        wait: Wait,
     ) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (Some(tunnel), Some(tap)) = (call.tunnel, call.capture.take()) else {
@@ -94,7 +76,7 @@ impl CallContext<'_> {
         };
         let stream = call.stream;
         let received = tap.awaited_body_bytes.unwrap_or_default();
-        let unsent = call.request.head().filter(|_| matches!(last, StreamEvent::Reset(_)));
+        let unsent = call.request.head().filter(|_| failure.is_some());
         let error_response = unsent.zip(reason).and_then(|(head, why)| error_response(head, why));
         if unsent.is_some_and(|head| head.fields.has_token("expect", "100-continue"))
             && !call.has_forwarded_continue
@@ -112,9 +94,8 @@ impl CallContext<'_> {
             tap: *tap,
             finished_at: now,
             reason,
-            last,
+            failure,
             error_response,
-            wait,
             last_data_at: now,
         };
         self.keep_upload(id, upload);
@@ -153,13 +134,13 @@ impl CallContext<'_> {
         if self.io.now() < upload.deadline() {
             return self.keep_upload(id, upload);
         }
-        let Some((head, bytes)) = upload.error_response.take() else {
+        let Some((mut head, bytes)) = upload.error_response.take() else {
             return self.end_upload(id, upload);
         };
+        mark_duplex(&mut head);
         self.send_on_stream(&upload, StreamEvent::Response { head, end: false });
-        self.send_on_stream(&upload, StreamEvent::Data { bytes, end: false });
-        upload.last = end_of_response();
-        upload.wait = Wait::AFTER_RESULT;
+        self.send_on_stream(&upload, StreamEvent::Data { bytes, end: true });
+        upload.failure = None;
         upload.last_data_at = self.io.now();
         self.keep_upload(id, upload);
     }
@@ -170,11 +151,9 @@ impl CallContext<'_> {
     }
 
     /// Ends the capture and the stream. The tunnel ignores events for a stream that has closed.
-    fn end_upload(&mut self, id: CallId, mut upload: Upload) {
+    fn end_upload(&mut self, id: CallId, upload: Upload) {
         self.io.timers.forget(Timer::Upload(id));
-        let last = core::mem::replace(&mut upload.last, STOP_SENDING);
-        self.send_on_stream(&upload, last);
-        self.send_on_stream(&upload, STOP_SENDING);
+        self.send_on_stream(&upload, upload.failure.map_or(STOP_SENDING, StreamEvent::Reset));
         if let Some(recorder) = &mut self.calls.recorder {
             recorder.finish_capture(upload.tap, upload.finished_at, upload.reason);
         }
@@ -186,9 +165,8 @@ impl CallContext<'_> {
     }
 }
 
-/// Returns the event that ends a response whose body has been sent.
-pub(super) fn end_of_response() -> StreamEvent {
-    StreamEvent::Data { bytes: BytesMut::new(), end: true }
+fn mark_duplex(head: &mut ResponseHead) {
+    head.fields.push(rules::DUPLEX_HEADER.as_bytes(), b"1");
 }
 
 /// Returns the response that a node would send for a reset with `reason`, if the agent can send it.
@@ -197,3 +175,13 @@ fn error_response(request: &RequestHead, reason: Reason) -> Option<Reply> {
     let is_plain = request.method != Method::HEAD && !is_grpc(&request.fields);
     (is_unstarted && is_plain).then(|| access::denial_response(Some(request), (reason, None)))
 }
+
+/// How long a reset waits for more of the body. Many clients stop sending when they receive an
+/// error, so the error must not overtake a body that is only a round trip behind.
+const RESET_IDLE_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long a reset waits in total.
+const RESET_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the agent waits for more of the body when the client already has its response.
+const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the agent waits for that body in total.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);

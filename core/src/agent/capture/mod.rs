@@ -8,7 +8,6 @@
 
 pub(crate) mod exchange;
 
-use super::calls::Wait;
 use super::io::{Io, Timer};
 use super::message::Message;
 use crate::basics::id::WorkerId;
@@ -75,8 +74,6 @@ pub(super) struct CallCapture {
     pub(super) awaited_body_bytes: Option<usize>,
     /// Whether a reset can wait for that rest, because no other agent could serve the request.
     pub(super) may_delay_reset: bool,
-    /// How long the end of the response can wait for that rest, if the end would stop the upload.
-    pub(super) wait_before_end: Option<Wait>,
     /// The cause of a failure, in more detail than its reason.
     pub(super) failure_detail: Option<String>,
     /// The reason for a failure that the call itself does not end with.

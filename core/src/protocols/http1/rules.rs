@@ -229,7 +229,7 @@ pub(crate) const COLLEAGUE_HEADER: &str = "x-pico-colleague";
 pub(crate) const IDENTITY_HEADER: &str = "x-pico-identity";
 
 /// The internal header by which the nodes on a call's path announce that they keep forwarding the
-/// request body after the end of the response.
+/// request body after the end of the response. In a response, it asks them to do so.
 pub(crate) const DUPLEX_HEADER: &str = "x-pico-duplex";
 
 /// The internal response header that carries the error code when an agent denies a request, so that

@@ -72,6 +72,15 @@ impl Call {
         }
     }
 
+    /// Notes whether the agent wants the rest of the request body even if its response rejects
+    /// that body. Call this before the internal headers are removed.
+    #[inline]
+    pub(crate) fn read_duplex_header(&mut self, head: &ResponseHead) {
+        if !self.request_body.is_finished() && !head.status.is_informational() {
+            self.duplex = head.fields.get(rules::DUPLEX_HEADER).is_some();
+        }
+    }
+
     /// Forwards as much of the response body as the calling node's credit allows.
     pub(super) fn forward_response_body(&mut self, out: &mut VecDeque<Action>) {
         while let Some(event) = self.response_body.next_event() {
@@ -128,8 +137,9 @@ impl Call {
             self.record.is_resumable = Grant::from_headers(&head.fields).is_some();
         }
         self.return_credit(out);
-        self.duplex =
-            for_client && !self.request_body.is_finished() && rules::accepts_request_body(&head);
+        self.duplex = for_client
+            && !self.request_body.is_finished()
+            && (self.duplex || rules::accepts_request_body(&head));
         self.response_deadline = None;
         self.record.record_response(now, head.status);
         self.record.is_open_ended = !self.record.is_tcp() && super::is_open_ended(&head);

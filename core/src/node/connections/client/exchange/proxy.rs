@@ -242,6 +242,9 @@ impl Exchange {
             return;
         };
         if let StreamEvent::Response { head, .. } = &mut event {
+            if !self.request.grpc {
+                call.read_duplex_header(head);
+            }
             forward::rewrite_response(head, &client.config);
             if self.request.is_restricted {
                 disable_shared_caching(head);
