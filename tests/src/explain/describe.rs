@@ -309,7 +309,7 @@ pub fn fault(fault: &Fault) -> String {
         }
     };
     if let Some(at) = fault.at() {
-        put(&mut text, format_args!(", at {}", time(Instant::ZERO + at.0)));
+        put(&mut text, format_args!(", at {:.3} s", at.0.as_secs_f64()));
     }
     if let Some(lasts) = fault.lasts() {
         put(&mut text, format_args!(", for {lasts}"));

@@ -216,11 +216,14 @@ fn connections(run: &Run, lanes: &Lanes) -> Vec<Value> {
         };
         let arrival = arrivals.get(&record.id).map(|(service, machine, arrival)| {
             let at = describe::time(arrival.began);
+            // A service that has died has no record of the end.
+            let processes = run.instances.of(Role::Service).filter(|it| it.member == *service);
+            let death = processes.filter_map(|it| it.ended).find(|ended| arrival.began <= *ended);
+            let ended = ends.get(&record.id).copied().or(death);
             json!({
                 "lane": lanes.lane(*machine),
                 "from": secs(arrival.began),
-                // A service that has died has no record of the end.
-                "to": secs(ends.get(&record.id).copied().unwrap_or(record.ended)),
+                "to": ended.map(secs),
                 "what": format!("at {at} the connection reached {}", service.name()),
             })
         });

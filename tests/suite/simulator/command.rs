@@ -523,7 +523,7 @@ fn violation_includes_debug_output_only_with_trace() {
 
 #[test]
 fn set_option_accepts_yaml_lists() {
-    let show = ["run", "--seed", "1", "--show", "--json"];
+    let show = ["run", "--scenario", "calm", "--show", "--json"];
     let object = json(&sim(&[&show[..], &["--set", "load.kinds=[upgrade, events]"]].concat()));
     assert_eq!(object[0]["load"]["kinds"], serde_json::json!(["upgrade", "events"]));
 }

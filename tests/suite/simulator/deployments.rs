@@ -226,21 +226,21 @@ fn restarted_node_has_the_keys_of_the_rollout() {
     assert_eq!((outcomes.first(), outcomes.last()), (Some(&false), Some(&true)));
 }
 
-/// Plays a standard failure of a deployment with a short grace period.
-fn rehearse(text: &str, failure: StandardFailure, sessions: Option<Sessions>) -> Run {
+/// Returns a deployment with a short grace period and a standard failure.
+fn rehearsal(text: &str, failure: StandardFailure, sessions: Option<Sessions>) -> Case {
     let mut case =
         case(&format!("config: {{ server: {{ grace-period: 8s }} }}\nwarm-up: 5s\n{text}"));
     failure.apply(&mut case);
     if let Some(sessions) = sessions {
         sessions.apply(&mut case);
     }
-    play(case)
+    case
 }
 
 #[test]
 fn tcp_client_tries_the_next_node_and_resets_nothing_on_purpose() {
     let text = "shape: { tcp: true, tcp-ways: [connect, fixed-port] }\nload: { every: 1s }";
-    let run = rehearse(text, StandardFailure::Crash, None);
+    let run = play_untraced(rehearsal(text, StandardFailure::Crash, None));
     let records: Vec<_> = run.tcp_client_records().map(|(_, _, record)| record).collect();
     assert!(records.iter().any(|record| !record.tried.is_empty()));
     assert!(records.iter().all(|record| record.is_established));
@@ -252,7 +252,8 @@ fn tcp_client_tries_the_next_node_and_resets_nothing_on_purpose() {
 fn restart_cuts_websockets_but_no_forwarded_connection() {
     for text in ["shape: { nodes: 1 }", "shape: { nodes: 2 }"] {
         let [websockets, forwards] = [Sessions::Websocket, Sessions::Forward]
-            .map(|sessions| rehearse(text, StandardFailure::RollingRestart, Some(sessions)));
+            .map(|sessions| rehearsal(text, StandardFailure::RollingRestart, Some(sessions)))
+            .map(play_untraced);
         assert_eq!(websockets.outcomes().failed.len(), 12, "{text}");
         assert_eq!((forwards.finished().count(), forwards.outcomes().failed.len()), (12, 0));
         assert!(forwards.forwarders.values().all(Forwarding::has_survived), "{text}");
@@ -263,7 +264,7 @@ fn restart_cuts_websockets_but_no_forwarded_connection() {
 fn upgrades_and_event_streams_of_a_deployment_outlast_the_grace_period() {
     for kind in ["upgrade", "events"] {
         let text = format!("shape: {{ nodes: 2 }}\nload: {{ every: 250ms, kinds: [{kind}] }}");
-        let run = rehearse(&text, StandardFailure::RollingRestart, None);
+        let run = play_untraced(rehearsal(&text, StandardFailure::RollingRestart, None));
         let is_cut_late = |it: &Finished| it.has_failed && it.ended.since(it.due).as_secs() >= 8;
         assert!(run.finished().any(|finished| is_cut_late(&finished)), "{kind}");
     }
@@ -299,7 +300,8 @@ fn deployment_has_one_agent_unless_its_file_implies_two() {
 
 #[test]
 fn explanation_of_a_connection_follows_it_to_the_lost_agent() {
-    let run = rehearse("shape: { nodes: 1 }", StandardFailure::AgentLoss, Some(Sessions::Forward));
+    let run =
+        play(rehearsal("shape: { nodes: 1 }", StandardFailure::AgentLoss, Some(Sessions::Forward)));
     let overview = Explanation::of(&run, Some(0)).unwrap().overview.unwrap();
     let positions = [
         "pico forward on client-0 connected to node-0",

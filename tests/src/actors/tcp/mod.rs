@@ -424,7 +424,8 @@ impl App for TcpPeer {
     }
 
     fn room_for(&self, conn: ConnId) -> usize {
-        self.io.conns.get(conn).map_or(0, |held| if held.paused { 0 } else { PIECE_MAX })
+        let reads = self.io.conns.get(conn).is_some_and(|it| !(it.paused && self.plans.has_quirks));
+        if reads { PIECE_MAX } else { 0 }
     }
 }
 

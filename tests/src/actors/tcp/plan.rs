@@ -12,8 +12,9 @@ pub struct Plans {
     seed: Seed,
     endpoints: usize,
     bytes_max: usize,
-    /// Whether some ends reset their connection on purpose. Those of a deployment never do.
-    has_resets: bool,
+    /// Whether some ends reset their connection on purpose, and whether an end stops reading during
+    /// its first pause. In a deployment, the ends are merely idle.
+    pub(super) has_quirks: bool,
     /// How long the connections stay open, if they are sessions.
     lifetimes: Option<Lifetimes>,
 }
@@ -40,7 +41,7 @@ pub struct Script {
     pub resets: bool,
     /// Whether this end sends only after the peer's FIN, which requires half-close.
     pub(super) waits_for_fin: bool,
-    /// How long this end neither reads nor writes at first.
+    /// How long this end is idle at first.
     pub pause: Duration,
     /// The later pauses, in which this end only reads.
     pub pace: Pace,
@@ -55,7 +56,7 @@ impl Plans {
             seed: Seed::from_u64(case.seed).fork("tcp"),
             endpoints: case.shape.endpoints,
             bytes_max: case.load.body_bytes,
-            has_resets: !case.is_deployment(),
+            has_quirks: !case.is_deployment(),
             lifetimes: Lifetimes::of(case).filter(|_| case.load.sessions),
         }
     }
@@ -71,7 +72,7 @@ impl Plans {
         let (waits, resets) = (rng.index(4), rng.index(12));
         let mut scripts = [0, 1].map(|end| Script {
             bytes: rng.piece(self.bytes_max + 1) - 1,
-            resets: self.has_resets && resets == end,
+            resets: self.has_quirks && resets == end,
             waits_for_fin: waits == end,
             pause: *rng.pick(&PAUSES),
             pace: Pace::STEADY,
