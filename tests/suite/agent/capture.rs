@@ -275,6 +275,7 @@ fn refuse_connection(rig: &mut Rig) {
 
 #[test]
 fn body_that_arrives_after_the_failure_of_its_request_is_captured() {
+    type Scene<'a> = &'a dyn Fn(&mut Rig);
     let respond = |response: &'static str| {
         move |rig: &mut Rig| {
             let local = accept(rig);
@@ -287,7 +288,7 @@ fn body_that_arrives_after_the_failure_of_its_request_is_captured() {
     };
     let allowed = ("x-pico-client", "192.0.2.1");
     // A header, what happens, and how the node's events start before and after the body.
-    let scenes: [(_, &dyn Fn(&mut Rig), _, _); 8] = [
+    let scenes: [(_, Scene<'_>, _, _); 8] = [
         (allowed, &refuse_connection, "", "ServiceUnreachable false"),
         (("Expect", "100-continue"), &refuse_connection, "100", "ServiceUnreachable false"),
         (allowed, &is_late, "502{", ""),

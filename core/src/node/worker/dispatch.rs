@@ -184,7 +184,7 @@ impl Worker {
                 self.apply_change(|Self { conns, io, .. }| {
                     let rules = &io.snapshot.rules;
                     conns.with_agent(io, conn, |agent, _| agent.send_access_report(*report, rules));
-                })
+                });
             }
             ToWorker::Peers(peers) => self.apply_change(|worker| worker.update_peers(peers)),
             ToWorker::NodeDistances(distances) => self.router.nodes_mut().set_distances(distances),

@@ -16,7 +16,8 @@ mod pool;
 mod response;
 mod root;
 pub mod target;
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests;
 #[cfg(windows)]
 mod windows;
