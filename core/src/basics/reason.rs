@@ -261,6 +261,11 @@ impl Reason {
         matches!(self.cause().blame, Blame::Denied)
     }
 
+    /// Returns whether an agent cannot reach its service, or is paused.
+    pub(crate) const fn is_service_offline(self) -> bool {
+        matches!(self, Self::ServiceUnreachable | Self::Paused)
+    }
+
     /// Returns whether a peer has stopped responding, although its connection was open.
     #[doc(hidden)]
     pub const fn is_silence(self) -> bool {

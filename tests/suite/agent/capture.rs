@@ -340,6 +340,21 @@ fn failure_waits_for_no_body_that_is_too_large_or_that_another_agent_could_serve
 }
 
 #[test]
+fn refused_clients_keep_a_limited_number_of_streams_open() {
+    let (mut rig, mut node, _) = start_reported(false, |options| {
+        let networks = vec!["192.0.2.0/24".parse().unwrap()];
+        options.listeners[0].rule = Some(public_rule("a", |rule| rule.networks = networks));
+        options.capture.as_mut().unwrap().batch_bytes_max = 1 << 24;
+    });
+    let headers = [("x-pico-client", "198.51.100.1"), ("Content-Length", "5")];
+    for open in 0..=256 {
+        let call = node.call(&mut rig, "POST", &headers, false);
+        node.pump(&mut rig);
+        assert_eq!(node.heard(call).last().unwrap() == "Closed true", open == 256, "{open}");
+    }
+}
+
+#[test]
 fn wait_for_a_body_that_never_arrives_ends() {
     let (mut rig, mut node, mut inspector) = start_reported(false, |_| ());
     let call = node.call(&mut rig, "POST", &[], false);

@@ -76,8 +76,7 @@ pub(super) struct Calls {
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls without a tunnel, such as those that the inspector has started, oldest first.
     replays: VecDeque<CallId>,
-    /// The finished calls whose request bodies are still captured. Each keeps its stream open, so
-    /// the stream limit of the tunnels bounds their number.
+    /// The finished calls whose request bodies are still captured.
     uploads: BTreeMap<CallId, Upload>,
     outcomes: Outcomes,
     log_requests: bool,

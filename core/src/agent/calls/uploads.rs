@@ -45,8 +45,12 @@ impl Upload {
 }
 
 impl CallContext<'_> {
-    /// Returns the capture of a call if it lacks only the rest of the body for a replay.
+    /// Returns the capture of a call if it lacks only the rest of the body for a replay, and
+    /// the agent can wait for another body.
     pub(super) fn incomplete_capture(&mut self, id: CallId) -> Option<&mut CallCapture> {
+        if self.calls.uploads.len() >= UPLOADS_MAX {
+            return None;
+        }
         let call = self.calls.get_mut(id)?;
         let tap = call.capture.as_deref_mut()?;
         let is_open = call.tunnel.is_some() && !call.request.is_complete();
@@ -171,11 +175,14 @@ fn mark_duplex(head: &mut ResponseHead) {
 
 /// Returns the response that a node would send for a reset with `reason`, if the agent can send it.
 fn error_response(request: &RequestHead, reason: Reason) -> Option<Reply> {
-    let is_unstarted = reason == Reason::ServiceUnreachable || reason == Reason::Paused;
     let is_plain = request.method != Method::HEAD && !is_grpc(&request.fields);
-    (is_unstarted && is_plain).then(|| access::denial_response(Some(request), (reason, None)))
+    (reason.is_service_offline() && is_plain)
+        .then(|| access::denial_response(Some(request), (reason, None)))
 }
 
+/// The maximum number of bodies that a worker waits for. Each keeps a stream open, and clients that
+/// the agent has refused must not use up the streams of a tunnel.
+const UPLOADS_MAX: usize = 256;
 /// How long a reset waits for more of the body. Many clients stop sending when they receive an
 /// error, so the error must not overtake a body that is only a round trip behind.
 const RESET_IDLE_TIMEOUT: Duration = Duration::from_millis(250);

@@ -204,7 +204,8 @@ impl Call {
             return self.record.reason.map(Cause::Pico);
         }
         if self.record.status >= 500 {
-            return Some(Cause::Service5xx);
+            let failure = self.record.reason.filter(|reason| reason.is_service_offline());
+            return Some(failure.map_or(Cause::Service5xx, Cause::Pico));
         }
         // Leaving is how a client normally ends a stream.
         let is_normal = |reason: &Reason| reason.cause().blame == Blame::Nobody;

@@ -1,10 +1,13 @@
 //! Request bodies on every route and in both HTTP versions: failover, and bodies that outlive their
 //! response.
 
-use crate::node::kit::stream_events::{GET, body};
+use crate::node::kit::stream_events::{GET, body, fields};
 use crate::node::kit::{Agent, Cluster, Uploader, data};
+use http::StatusCode;
 use pico_core::Reason;
+use pico_core::head::ResponseHead;
 use pico_core::id::StreamId;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
@@ -140,6 +143,26 @@ fn request_body_can_be_sent_after_the_complete_response() {
             up.c.rest();
             assert!(!up.c.nodes[0].finished.contains(&up.client.at), "the connection is reusable");
         });
+    }
+}
+
+#[test]
+fn error_of_an_agent_that_captures_the_body_is_logged_with_its_reason() {
+    for route in [Route::SameWorker, Route::Link] {
+        let mut up = Upload::begin(route, false, 2);
+        let error = ("x-pico-error", "service_unreachable");
+        let list = fields(&[error, ("x-pico-duplex", "1"), ("content-length", "2")]);
+        let head = ResponseHead::new(StatusCode::BAD_GATEWAY, b"", list);
+        up.say(StreamEvent::Response { head, end: false });
+        up.say(data(b"{}", true));
+        assert_eq!((up.client.status, up.client.is_answered), (502, true));
+        up.c.receive((0, up.client.at), b"hi");
+        assert_eq!(up.read_body(), b"hi");
+        let is_logged = |event: &LogEvent| {
+            matches!(event, LogEvent::Request(request)
+                if request.reason == Some(Reason::ServiceUnreachable))
+        };
+        assert!(up.c.nodes[0].log_events.iter().any(is_logged));
     }
 }
 

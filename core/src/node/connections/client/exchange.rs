@@ -242,7 +242,8 @@ impl Exchange {
         client.pending_error_pages -= u8::from(error_page == ErrorPageState::Sending);
         self.cached_token = token.filter(|token| token.is_current());
         let Some(mut call) = call else { return };
-        if call.record.reason.is_none()
+        // An agent whose service is offline may still capture the body.
+        if call.record.reason.is_none_or(Reason::is_service_offline)
             && let Some(remainder) = call.take_unsent_body(|call| new_growth(Some(call), client))
         {
             client.detach_body(self.serial, remainder);

@@ -303,7 +303,13 @@ impl Exchange {
         head: &mut ResponseHead,
     ) -> bool {
         let Some(reason) = agent_error_reason(head) else { return false };
+        // An agent that captures the request body sends this response instead of a reset.
+        let is_capturing = head.fields.get(rules::DUPLEX_HEADER).is_some();
+        let failure = Some(reason).filter(|reason| is_capturing && reason.is_service_offline());
         if !self.can_send_error_page(client) {
+            if let Some(call) = self.request.call.as_mut().filter(|call| call.awaits_response()) {
+                call.record.reason = failure;
+            }
             error_page::add_vary_header(head);
             return false;
         }
@@ -319,7 +325,7 @@ impl Exchange {
         }
         let reply = self.render_error_page(client, own, (reason, &reason));
         // The node logs and counts the request as it would with the agent's own response.
-        self.send_local_response(client, reply, None);
+        self.send_local_response(client, reply, failure);
         true
     }
 
