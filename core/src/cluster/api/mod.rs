@@ -68,6 +68,7 @@ pub struct Identity {
     pub scope: Text,
     pub tenant: Option<String>,
     pub subject: Option<String>,
+    pub plain_names: bool,
 }
 
 /// An error response (`spec/errors.md`).

@@ -200,9 +200,22 @@ fn learn_why_a_token_is_rejected(browser: &mut Browser, server: &Server) {
     }
     submit(browser, "#token", &manage);
     browser.wait_for_text("#view h1", "Overview");
+    use_short_names(browser);
     operate(server, "PATCH /tenants/acme", &json!({"suspended": true}));
     browser.eval("dispatchEvent(new Event('refresh'))");
     browser.wait_for_text("#login-error", "suspended");
     submit(browser, "#token", &manage);
     browser.wait_for_text("#login-error", "suspended");
+}
+
+fn use_short_names(browser: &mut Browser) {
+    browser.eval("location.hash = '#/tenants/acme'");
+    browser.click("[aria-label=Credentials] .primary");
+    submit(browser, "[name=endpoints]", "Shop, acme-db, pr-*");
+    browser.wait_until("document.querySelector('dialog [name=token]')");
+    browser.click("dialog .buttons button");
+    for name in ["acme-shop", "acme-db", "acme-pr-*"] {
+        browser.wait_for_text("[aria-label=Credentials] td", name);
+    }
+    assert!(!browser.text("[aria-label=Credentials]").contains("acme-acme"));
 }

@@ -213,6 +213,7 @@ fn read_credential_reaches_no_endpoint_and_ends_like_any_other() {
     assert_eq!(status(rig, at), 401);
     let whoami = |rig: &mut Rig| call_as(rig, &token, "GET /whoami", "").1;
     assert!(whoami(rig)["scope"] == "read" && whoami(rig)["tenant"] == "acme");
+    assert_eq!(whoami(rig)["plain_names"], false);
     // This is what a node of 0.1.3 enforces.
     let record = rig.node.records().iter(Kind::CREDENTIAL).find(|it| it.key.starts_with(b"acme"));
     let stored: Value = serde_json::from_slice(record.unwrap().value.as_ref().unwrap()).unwrap();

@@ -92,6 +92,8 @@ impl Caller {
             .principal()
             .map(|holder| holder.grant.name.clone())
             .filter(|name| !name.is_empty());
-        Identity { scope: scope.into(), tenant: self.tenant().map(Into::into), subject }
+        let tenant = self.tenant().map(Into::into);
+        let plain_names = self.principal().is_some_and(|holder| holder.covers_plain_names);
+        Identity { scope: scope.into(), tenant, subject, plain_names }
     }
 }

@@ -48,8 +48,21 @@ export function storeToken(token) {
 /** Returns the time on the node's clock, in Unix milliseconds. The browser's clock may differ. */
 export const now = () => Date.now() + clockOffset;
 
-/** The `scope` of the token, and its `tenant` if it is a tenant's credential. */
+/** The `scope` of the token. A tenant's credential also has a `tenant`, and maybe `plain_names`. */
 export const identity = {};
+
+/**
+ * Returns the endpoint or pattern that a typed text means. As on the command line, a tenant's `web`
+ * is short for `TENANT-web`, unless the credential can use `web` itself. A host name stays as it is.
+ */
+export function fullName(text) {
+  const { tenant, plain_names } = identity;
+  const name = text.trim().toLowerCase();
+  // An older node does not report `plain_names`.
+  const hasShortNames = tenant && plain_names === false;
+  const isShort = /^\w[\w*-]*$/.test(name) && name.split("-", 1)[0] !== tenant;
+  return hasShortNames && isShort ? `${tenant}-${name}` : text.trim();
+}
 
 /** Returns the path of a managed object. */
 export const objectPath = (...segments) => `/${segments.map(encodeURIComponent).join("/")}`;

@@ -1,6 +1,6 @@
 // The credentials of one tenant.
 
-import { ConfirmationRequired, now, objectPath, send } from "./api.js";
+import { ConfirmationRequired, fullName, now, objectPath, send } from "./api.js";
 import {
   card,
   commaList,
@@ -122,7 +122,7 @@ function createCredential(tenant) {
         {
           description,
           scope,
-          endpoints: splitItems(endpoints),
+          endpoints: splitItems(endpoints)?.map(fullName),
           lifetime: days ? days * 86_400 : undefined,
         },
         firstKey,

@@ -1,6 +1,6 @@
 // The custom domains, with the DNS records that they still need.
 
-import { identity, objectPath, remove, save } from "./api.js";
+import { fullName, identity, objectPath, remove, save } from "./api.js";
 import { badge, card, cursorPager, endpointLink, table } from "./components.js";
 import {
   confirmAction,
@@ -74,7 +74,7 @@ const editDomain = (domain, suggestedEndpoint) =>
       save(
         objectPath("domains", name.trim()),
         identity.tenant || domain?.verified ? domain : null,
-        { endpoint: endpoint.trim() },
+        { endpoint: fullName(endpoint) },
       ),
     result: (saved) => saved.missing_records.length > 0 && domainDetails(saved),
   });

@@ -1,6 +1,6 @@
 // The public ports of TCP and UDP endpoints.
 
-import { objectPath, remove, send } from "./api.js";
+import { fullName, objectPath, remove, send } from "./api.js";
 import { badge, card, cursorPager, detail, endpointLink, table } from "./components.js";
 import {
   choiceField,
@@ -79,7 +79,7 @@ const addPort = (suggestedEndpoint) =>
     ],
     submit: ({ endpoint, protocols, port }) =>
       send("POST", "/ports", {
-        endpoint: endpoint.trim(),
+        endpoint: fullName(endpoint),
         protocols: protocols.split(","),
         port: port ? Number(port) : null,
       }),

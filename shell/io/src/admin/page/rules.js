@@ -3,7 +3,7 @@
 // page.rs defines RULE_KEYS from the server's table. Each key has a `name`, a `help` text and,
 // `isList`, which is false for a switch.
 
-import { ConfirmationRequired, objectPath, remove, save } from "./api.js";
+import { ConfirmationRequired, fullName, objectPath, remove, save } from "./api.js";
 import { card, commaList, cursorPager, detail, table } from "./components.js";
 import {
   choiceField,
@@ -208,7 +208,7 @@ function saveRule(rule, values) {
   // As in a users file, the spaces around a password are not part of it.
   const users = listLines(values.users)?.map((line) => line.replace(/:\s*/, ":"));
   const access = values.access || (keys.allow && "login");
-  const path = objectPath("rules", rule?.endpoint ?? values.endpoint.trim());
+  const path = objectPath("rules", rule?.endpoint ?? fullName(values.endpoint));
   const submit = () => save(path, rule, { ...keys, access, users });
   const warnings = (users ?? [])
     .filter((line) => /^[^:]*:.*[,;\s].*:/.test(line))
