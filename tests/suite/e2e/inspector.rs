@@ -91,7 +91,7 @@ fn body_that_follows_its_headers_is_replayable_although_the_service_is_down(on: 
     let server = Server::start(on, &[]);
     let mut agent = Agent::with(on, server.upstream, "a", &dead_address().to_string(), &INSPECT);
     let inspector = address(&mut agent.process);
-    let body = vec![b'a'; 100_000];
+    let body = vec![b'a'; 1 << 20];
     for (path, awaits_response) in [("/prompt", false), ("/late", true)] {
         let mut client = server.client();
         let head = format!("Host: a\r\nx-pico-endpoint: a\r\nContent-Length: {}", body.len());
