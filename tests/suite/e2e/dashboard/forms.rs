@@ -14,7 +14,9 @@ fn forms_filters_and_navigation_do_what_they_show(on: &Runtime) {
     let keys = format!("--admin.auth.keys-file={}", folder.write("keys", KEY));
     let ports = format!("--proxy.ports=127.0.0.1:{0}-{0}", dead_address().port());
     let public = ["--proxy.public-url=http://*.pico.test", "--proxy.tenant-api=true"];
-    let server = Server::start(on, &[&keys, &ports, public[0], public[1]]);
+    let rules = folder.write("rules.yaml", "- {endpoint: wiki, methods: GET}");
+    let rules = format!("--proxy.endpoints-file={rules}");
+    let server = Server::start(on, &[&keys, &ports, &rules, public[0], public[1]]);
     let _agent = Agent::start(on, &server, "acme-web", &service.target());
     browser.open(&format!("http://{}/#/tenants", server.admin));
     submit(browser, "#token", &token("pico-admin", "operator"));
@@ -26,6 +28,7 @@ fn forms_filters_and_navigation_do_what_they_show(on: &Runtime) {
     edit_the_rules_of_an_endpoint(browser, &server);
     keep_the_focus_on_its_object(browser, &server);
     go_back(browser);
+    find_a_rule_of_the_endpoints_file(browser);
     learn_why_a_token_is_rejected(browser, &server);
     assert_eq!(browser.problems(), [""; 0]);
 }
@@ -159,6 +162,11 @@ fn keep_the_focus_on_its_object(browser: &mut Browser, server: &Server) {
     browser.eval("dispatchEvent(new Event('refresh'))");
     browser.wait_for_text("td", "acme-api");
     assert_eq!(browser.eval("document.activeElement.ariaLabel"), "Delete acme-web");
+}
+
+fn find_a_rule_of_the_endpoints_file(browser: &mut Browser) {
+    browser.eval("location.hash = '#/endpoints/wiki'");
+    browser.wait_for_text("[aria-label=Rules] td", "wiki in the endpoints file");
 }
 
 fn go_back(browser: &mut Browser) {

@@ -56,9 +56,10 @@ const without = (columns, label) => columns.filter((column) => column.label !== 
 
 export async function endpointView(loader, { name, query: { protocol, since = 86_400, after } }) {
   const id = encodeURIComponent(name);
-  const [row, rules, history, agents, clients, failures] = await Promise.all([
+  const [row, rules, access, history, agents, clients, failures] = await Promise.all([
     loader.get(`traffic/endpoints/${id}`, { protocol }, { expected: "not_found" }),
     loader.get("/rules", { endpoint: name }),
+    loader.get("access", { url: name }, { expected: "not_found" }),
     loader.get(`history/${id}`, { since, after, limit: 25 }),
     loader.get("agents", { endpoint: name, limit: 100 }, SLOW),
     loader.get("clients", { endpoint: name, limit: CLIENT_ROWS }),
@@ -76,7 +77,7 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
         { class: "card" },
         empty("This endpoint has no agent, no recent traffic and no history."),
       ),
-      rules?.rules.length > 0 && rulesCard(name, rules),
+      (rules?.rules.length > 0 || access) && rulesCard(name, rules, access),
     ];
   }
   const isStopped = outage
@@ -117,7 +118,7 @@ export async function endpointView(loader, { name, query: { protocol, since = 86
       agents?.next && soft(`The first 100 of ${count(agents.total)}`),
       table(without(AGENT_COLUMNS, "Endpoints"), agents?.items, "No agent is connected."),
     ),
-    rules && rulesCard(name, rules),
+    rules && rulesCard(name, rules, access),
     clients && clientsCard(clients),
     card(
       "Recent failures",

@@ -15,7 +15,7 @@ import {
   textField,
   withActions,
 } from "./dialogs.js";
-import { h } from "./dom.js";
+import { h, soft } from "./dom.js";
 import { sentence } from "./format.js";
 import { endpointFilter, manageHeading, objectFilters, objectParameters } from "./manage.js";
 import { href } from "./router.js";
@@ -91,7 +91,14 @@ const RULE_COLUMNS = [
   { label: "Paths", cell: (rule) => allowlist(rule, "paths") },
 ];
 
-const NO_RULES = "No rules. Rules in the server's endpoints file are not listed here.";
+const NO_RULES = "No rules have been created here.";
+
+const fileNote = () =>
+  h(
+    "p",
+    { class: "footnote" },
+    detail("The operator's endpoints file can add rules, which cannot be changed here."),
+  );
 
 export async function rulesView(loader, { query }) {
   const list = await loader.get("/rules", { ...objectParameters(query), endpoint: query.endpoint });
@@ -109,17 +116,44 @@ export async function rulesView(loader, { query }) {
       ),
       table(columns, list?.rules, NO_RULES),
       cursorPager(list),
+      fileNote(),
     ),
   ];
 }
 
+const FILE_SOURCE = /^rule (.+) in the endpoints file$/;
+
+const FILE_RULE_COLUMNS = [
+  {
+    label: "Rule",
+    cell: ({ rule }) => [h("span", { class: "name" }, rule), soft(" in the endpoints file")],
+  },
+  { label: "Condition", kind: "prose", cell: ({ text }) => sentence(text) },
+];
+
+/** Returns the conditions that the endpoints file sets, from a response of `/status/access`. */
+function fileConditions(endpoint, access) {
+  // A name can also be the host name of another endpoint.
+  const addresses = access?.addresses.filter((one) => one.endpoint === endpoint.toLowerCase());
+  const conditions = new Map();
+  for (const { source, text } of addresses?.flatMap((one) => one.conditions) ?? []) {
+    const rule = source.match(FILE_SOURCE)?.[1];
+    if (rule) conditions.set(source + text, { rule, text });
+  }
+  return [...conditions.values()];
+}
+
 /** Shows the rules that apply to one endpoint. */
-export const rulesCard = (endpoint, list) =>
-  card(
+export function rulesCard(endpoint, list, access) {
+  const conditions = fileConditions(endpoint, access);
+  return card(
     "Rules",
     h("a", { href: href("rules", "", { endpoint }) }, "Manage rules"),
     table(RULE_COLUMNS, list?.rules, NO_RULES),
+    conditions.length > 0 && table(FILE_RULE_COLUMNS, conditions),
+    fileNote(),
   );
+}
 
 function editRule(rule, suggestedEndpoint) {
   const listField = (label, name, hint, placeholder = "All") =>
@@ -149,7 +183,7 @@ function editRule(rule, suggestedEndpoint) {
       listField(
         "Users",
         "users",
-        "One NAME:PASSWORD per line. A name alone keeps its password.",
+        "One NAME:PASSWORD per line. Spaces around a password are removed. A name alone keeps its password.",
         "None",
       ),
       listField(
