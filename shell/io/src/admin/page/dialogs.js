@@ -159,7 +159,7 @@ export function openForm({ title, fields, verb = "Save", isDangerous, submit, re
       closeDialog(dialog);
       const content = result?.(response);
       if (content || response.warnings?.length > 0)
-        showMessage(`${title}: done`, [content, accessChanges(response), otherWarnings(response)]);
+        showMessage("Change saved", [content, accessChanges(response), otherWarnings(response)]);
     } catch (error) {
       for (const one of buttons) one.disabled = false;
       if (error instanceof ConfirmationRequired) {
