@@ -140,6 +140,8 @@ fn search_finds_decoded_text() {
         (("A", "b"), &br#"["caf\u00e9"]"#[..], "caf%C3%A9"),
         (("Upgrade", "websocket"), &b"\x81\x85\x37\xfa\x21\x3d\x7f\x9f\x4d\x51\x58"[..], "hello"),
         (("Host", "shop.example"), &[][..], "host:+shop.example"),
+        (("Host", "shop.example"), &[][..], "http://shop.example/"),
+        (("X-Forwarded-Host", "shop.example"), &[][..], "shop.example/"),
         (("A", "b"), &[][..], "localhost:3000"),
     ] {
         let mut inspector = with_request("/", &[header], body);
@@ -167,6 +169,13 @@ fn edit_keeps_the_encoding_and_the_bytes_of_other_headers() {
     let edits = json!({ "headers": [["Content-Encoding", "br"]], "body": "", "compress": true });
     let conn = inspector.begin("POST", "/1/replay", &edits.to_string());
     assert_eq!(inspector.response(conn).unwrap().0, 400);
+}
+
+#[test]
+fn curl_command_pipes_a_large_text_as_text() {
+    let text = "a b\n".repeat(20_000);
+    let command = with_request("/", &[], text.as_bytes()).get("/1")["curl"].take();
+    assert!(command.as_str().unwrap().starts_with(&format!("printf %s '{text}' |\ncurl ")));
 }
 
 #[test]

@@ -115,7 +115,12 @@ fn format_for_posix(options: &[CurlOption], url: &Url, headers: &[Vec<u8>], body
     if body.len() <= INLINE_BODY_BYTES_MAX && is_printable(body) {
         lines.extend((!body.is_empty()).then(|| format!("--data-raw {}", quote(body))));
     } else {
-        input = format!("printf %s '{}' | base64 -d |\n", BASE64.encode(body));
+        // `printf` is built into the shell, so the limit on arguments does not apply.
+        input = if is_printable(body) {
+            format!("printf %s {} |\n", quote(body))
+        } else {
+            format!("printf %s '{}' | base64 -d |\n", BASE64.encode(body))
+        };
         lines.push("--data-binary @-".into());
     }
     input + &lines.join(" \\\n  ")

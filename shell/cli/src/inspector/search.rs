@@ -4,6 +4,7 @@ use super::body::DecodedBody;
 use super::route::form_decode;
 use super::store::Entry;
 use pico_core::head::Fields;
+use pico_core::internal::capture::Start;
 use std::cell::Cell;
 use std::fmt::Write as _;
 
@@ -49,7 +50,7 @@ impl Search {
                 })
         };
         has(&[start.head.method.as_str().as_bytes(), b" ", start.head.target()].concat())
-            || has(&form_decode(start.head.target()))
+            || urls(start).iter().any(|url| has(url) || has(&form_decode(url)))
             || has(start.endpoint.as_str().as_bytes())
             || names.into_iter().flatten().any(|name| has(name.as_bytes()))
             || in_fields(&start.head.fields)
@@ -63,6 +64,19 @@ impl Search {
     pub(super) fn is_exhausted(&self) -> bool {
         self.decoded_bytes.get() > DECODED_BYTES_MAX
     }
+}
+
+/// Returns the URLs of a request: as the client has requested it, and as the service receives it.
+fn urls(start: &Start) -> [Vec<u8>; 3] {
+    let fields = &start.head.fields;
+    let target = start.head.target();
+    let scheme = fields.get("x-forwarded-proto").unwrap_or(b"http");
+    let with_host = |name: &str| match fields.get(name) {
+        Some(host) => [scheme, b"://", host, target].concat(),
+        None => target.to_vec(),
+    };
+    let origin = start.origin.as_deref().unwrap_or_default().trim_end_matches('/');
+    [with_host("x-forwarded-host"), with_host("host"), [origin.as_bytes(), target].concat()]
 }
 
 fn escape_non_ascii(text: &str) -> String {

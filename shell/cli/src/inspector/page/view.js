@@ -151,12 +151,17 @@ function timing({ request_us, response_us, took_us }) {
   );
 }
 
+const PIPED_BODY_NOTE =
+  "The body is too large for an argument or has unprintable bytes, so the command starts with " +
+  "the body and pipes it to curl.";
+
 function panel(request, view) {
   if (view.tab === "curl") {
     const { curl, curl_powershell, curl_warnings, not_replayable } = request;
     if (curl === null) return empty(`There is no command, because ${not_replayable}.`);
     return section("Command", curl_powershell ? "for PowerShell" : "for a POSIX shell", [
       curl_warnings.map((warning) => notice("warn", sentence(warning))),
+      !curl_powershell && curl.startsWith("printf") && h("p", { class: "soft" }, PIPED_BODY_NOTE),
       preview(curl_powershell ?? curl, view, text),
     ]);
   }
