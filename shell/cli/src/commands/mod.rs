@@ -304,6 +304,12 @@ fn usage_error(error: &clap::Error, pico: &Command) -> Refusal {
         {
             return Refusal(why.into());
         }
+        if error.kind() == ErrorKind::UnknownArgument && argument.ends_with("networks-file") {
+            return Refusal(format!(
+                "unknown flag {argument}; a file of networks belongs in the operator's endpoints \
+                 file, and a flag such as --networks or --deny-networks takes the networks directly"
+            ));
+        }
         let meant = flags_ending_in(argument, pico);
         if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
             let meant = format_alternatives(meant);

@@ -9,6 +9,7 @@ use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 pub(super) fn complete(user: &str) -> io::Result<String> {
     // An empty name is an error, which the caller reports.
     if user.is_empty() || user.contains(':') {
+        warn_about_spaces(user);
         return Ok(user.into());
     }
     let password = if io::stdin().is_terminal() {
@@ -19,5 +20,16 @@ pub(super) fn complete(user: &str) -> io::Result<String> {
         // The caller refuses a password that is cut here, because it is far too long.
         io::stdin().lock().take(SECRET_FILE_MAX).lines().next().transpose()?.unwrap_or_default()
     };
-    Ok(format!("{user}:{password}"))
+    let credentials = format!("{user}:{password}");
+    warn_about_spaces(&credentials);
+    Ok(credentials)
+}
+
+/// Warns that the spaces around a password are kept, unlike in a users file and in the dashboard.
+fn warn_about_spaces(credentials: &str) {
+    if credentials.split_once(':').is_some_and(|(_, password)| password.trim() != password) {
+        pico_io::log::write_stderr(
+            "warning: the password starts or ends with a space, which clients must also send",
+        );
+    }
 }

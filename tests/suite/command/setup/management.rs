@@ -93,7 +93,9 @@ fn command_that_changes_nothing_says_so(on: &'static Runtime) {
 fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let (host, server) = serve(on, "rule-host", "");
     host.run("rule set acme-* --methods GET").ok();
-    let run = Run::of(&mut host.command("rule set acme-api --user ann --paths /a,/b"), "se same\n");
+    let run =
+        Run::of(&mut host.command("rule set acme-api --user ann --paths /a,/b"), "se same \n");
+    assert!(run.err.contains("ends with a space"), "{run:?}");
     assert!(run.code == Some(0) && run.out.contains("methods      inherited"), "{run:?}");
     let rule = host.json("rule set acme-api --user bob:x --networks 127.0.0.0/8");
     assert_eq!([&rule["users"], &rule["paths"]], [&json!(["ann", "bob"]), &json!(["/a", "/b"])]);
@@ -107,11 +109,13 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
         ("--unset access", "--unset users"),
         ("--paths /users/{id}", "--paths"),
         ("--users-file empty", "NAME:PASSWORD"),
+        ("--networks-file empty", "endpoints file"),
+        ("--deny-networks-file=empty", "endpoints file"),
         ("--remove-user ann --remove-user bob", "--unset users"),
     ] {
         host.run(&format!("rule set acme-api {flags}")).refused(word);
     }
-    for (password, code) in [("ann:se same", "no_upstream"), ("ann:x", "unauthenticated")] {
+    for (password, code) in [("ann:se same ", "no_upstream"), ("ann:x", "unauthenticated")] {
         let encoded = data_encoding::BASE64.encode(password.as_bytes());
         let mut client = server.client();
         client.head("GET", "/a", "acme-api", &format!("authorization: Basic {encoded}\r\n"));
