@@ -53,10 +53,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
             .retain(|fault| fault.names().iter().all(|name| shape.is_valid_selector(name)));
         // Do not leave an endpoint without an agent: that would cause a different failure.
         let served = shape.endpoints <= shape.agents || self.case.shape.endpoints > shape.agents;
-        // The commands refuse the file of a deployment that has a key without effect.
-        let is_refused = |case: &Case| case.is_deployment() && case.ineffective_keys().count() > 0;
-        let is_accepted = !is_refused(&smaller) || is_refused(&self.case);
-        let is_valid = served && is_accepted && smaller.check().is_ok();
+        let is_valid = served && smaller.check().is_ok();
         if smaller == self.case || !is_valid || self.tried >= self.budget {
             return false;
         }

@@ -68,6 +68,13 @@ impl Case {
         })
     }
 
+    /// Returns whether a file has the form in which the simulator saves a deployment.
+    pub(crate) fn is_saved_file(path: &Path) -> bool {
+        let text = read(path).ok();
+        let given = text.and_then(|text| serde_saphyr::from_str::<Value>(&text).ok());
+        given.is_some_and(|given| is_saved(&given))
+    }
+
     /// Writes the case to a file in the format that [`load`](Self::load) reads.
     ///
     /// # Errors
@@ -159,10 +166,9 @@ impl Case {
         case.shape.apply_layout();
         // Up to version 0.1.6, the default was two agents. It still applies to the files that
         // `shrink` wrote then, and to those that need a second agent.
-        let is_saved = given.get("seed").is_some() && given.get("config").is_some();
         let shape = &case.shape;
         let needs_two = shape.endpoints > 1 || shape.standby || shape.sticky;
-        if shape.layout.is_empty() && (is_saved || needs_two || case.check().is_err()) {
+        if shape.layout.is_empty() && (is_saved(&given) || needs_two || case.check().is_err()) {
             case.shape.agents = 2;
         }
         // The file has the last word. A key that contradicts the layout must remain, so that the
@@ -360,6 +366,11 @@ fn plain(why: &str) -> String {
     text.replace("invalid whole number", "expected a whole number that is not negative")
         .replace("expected mapping start", "expected a mapping of keys to values")
         .replace(", set DuplicateKeyPolicy in Options if acceptable", "")
+}
+
+/// Returns whether a case has the keys that the simulator always writes for a deployment.
+fn is_saved(given: &Value) -> bool {
+    given.get("seed").is_some() && given.get("config").is_some()
 }
 
 fn read(path: &Path) -> Result<String, CaseError> {

@@ -169,8 +169,9 @@ impl CaseOptions {
             let mut rests = self.sets.iter().filter_map(|assignment| assignment.strip_prefix(key));
             rests.any(|rest| rest.starts_with(['=', '.']))
         };
-        let is_file = self.source().is_some_and(|name| scenario::built_in(&name).is_none());
-        let is_own = |key: &str| is_set(key) || is_file && case.is_deployment();
+        let file = self.source().filter(|name| scenario::built_in(name).is_none());
+        let is_handwritten = file.is_some_and(|file| !Case::is_saved_file(&file));
+        let is_own = |key: &str| is_set(key) || is_handwritten && case.is_deployment();
         if let Some((key, needs)) = case.ineffective_keys().find(|(key, _)| is_own(key)) {
             return Err(format!("{key} has no effect, because it needs {needs}"));
         }

@@ -246,6 +246,14 @@ fn setting_without_effect_is_an_error() {
 }
 
 #[test]
+fn saved_deployment_opens_despite_a_key_without_effect() {
+    let file = temp_file("saved-deployment.yaml");
+    std::fs::write(&file, "config: {}\nseed: 1\nshape: { tcp: true, forwarders: true }").unwrap();
+    let shown = json(&sim(&["run", as_text(&file), "--show", "--json"]));
+    assert_eq!(shown[0]["shape"]["agents"], 2);
+}
+
+#[test]
 fn report_is_a_self_contained_html_page() {
     let page = temp_file("report.html");
     let output = sim_seeded(&["report", "--seed", "6", "-o", as_text(&page), "--json"]);
