@@ -32,6 +32,14 @@ impl StandardFailure {
         value.get_name().to_owned()
     }
 
+    /// Returns whether this failure can restart a node.
+    pub const fn can_restart_node(self) -> bool {
+        match self {
+            Self::Crash | Self::PowerLoss | Self::RollingRestart | Self::ZoneLoss => true,
+            Self::None | Self::Partition | Self::AgentLoss => false,
+        }
+    }
+
     /// Replaces the faults of a case with this failure, and makes the load last until the
     /// deployment has had time to recover.
     pub fn apply(self, case: &mut Case) {

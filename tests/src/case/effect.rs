@@ -1,6 +1,6 @@
 //! Finds the keys of a case that are set, but have no effect without other keys.
 
-use super::{Case, Join, Kind, Shape, TcpWay};
+use super::{Case, Fault, Join, Kind, Role, Shape, TcpWay};
 
 impl Case {
     /// Iterates over the keys that have no effect, each with what it needs.
@@ -9,6 +9,24 @@ impl Case {
         shape.apply_init();
         let keys = shape.requirements().into_iter().chain(self.load_requirements(&shape));
         keys.filter(|key| key.is_set && !key.is_met).map(|key| (key.name, key.needs))
+    }
+
+    /// Returns whether a fault can restart a node.
+    pub(crate) fn can_restart_node(&self) -> bool {
+        let mut nodes = self.shape.hosts();
+        nodes.retain(|host| host.role == Role::Node);
+        self.faults.iter().any(|fault| {
+            let (Fault::Crash { who, .. }
+            | Fault::PowerLoss { who, .. }
+            | Fault::Stop { who, .. }
+            | Fault::Namesake { who, .. }
+            | Fault::Recycled { who, .. }
+            | Fault::Turnover { who, .. }) = fault
+            else {
+                return false;
+            };
+            nodes.iter().any(|node| self.shape.selects(who, *node))
+        })
     }
 
     fn load_requirements(&self, shape: &Shape) -> Vec<Requirement> {

@@ -10,6 +10,9 @@ use std::ffi::OsStr;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+/// The key of the configuration that a node gets when it restarts.
+const ROLLOUT: &str = "config.rollout";
+
 /// How the simulator treats the keys of each configuration file.
 type KeyReports<'a> = Vec<(&'a Path, KeyReport)>;
 
@@ -85,6 +88,7 @@ impl Choice {
             ));
         }
         let case = options.case(self.seed)?;
+        options.check_rollout(&case)?;
         options.print_key_reports(&case, context)?;
         Ok(case)
     }
@@ -186,6 +190,20 @@ impl CaseOptions {
         }
     }
 
+    /// Checks that a node can restart, if `--set` changes the configuration of restarted nodes.
+    pub(super) fn check_rollout(&self, case: &Case) -> Result<(), CommandError> {
+        let can_restart = match self.failure {
+            Some(failure) => failure.can_restart_node(),
+            None => self.generates_faults() || case.can_restart_node(),
+        };
+        if can_restart || !self.sets.iter().any(|assignment| assignment.starts_with(ROLLOUT)) {
+            return Ok(());
+        }
+        Err(CommandError::Usage(format!(
+            "{ROLLOUT} has no effect, because no node restarts; try --failure rolling-restart"
+        )))
+    }
+
     /// Returns whether each seed has other faults, which the user has not written.
     pub(super) fn generates_faults(&self) -> bool {
         self.faults.as_deref().is_some_and(|faults| faults == "swarm")
@@ -277,6 +295,10 @@ impl CaseOptions {
         if failure.is_some() {
             options.faults = None;
             options.sets.retain(|assignment| !assignment.starts_with("faults"));
+        }
+        if failure.is_some_and(|failure| !failure.can_restart_node()) {
+            // Otherwise, `run` would refuse the command that repeats the run.
+            options.sets.retain(|assignment| !assignment.starts_with(ROLLOUT));
         }
         options
     }

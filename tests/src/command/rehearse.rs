@@ -76,8 +76,11 @@ impl Rehearse {
                 "--seeds: expected at most {SEEDS_MAX} seeds"
             )));
         }
-        self.options.print_key_reports(&case, context)?;
         let failures = self.failures(&case);
+        if failures.len() == 1 {
+            self.options.check_rollout(&case)?;
+        }
+        self.options.print_key_reports(&case, context)?;
         let mut all: Vec<_> = failures.into_iter().map(|it| Rows::new(&self.options, it)).collect();
         let mut rows: Vec<&mut Row> = all.iter_mut().flat_map(Rows::each_mut).collect();
         let mut jobs = Vec::new();

@@ -229,8 +229,12 @@ fn run_and_report_list_the_same_failed_connections() {
 fn setting_without_effect_is_an_error() {
     let file = temp_file("without-effect.yaml");
     std::fs::write(&file, "shape: { tcp: true, forwarders: true }").unwrap();
+    let rollout = "config.rollout.upstream.heartbeat=2s";
     for (arguments, key) in [
         (&["rehearse", as_text(&file)][..], "shape.forwarders"),
+        (&["run", "--failure", "none", "--set", rollout], "config.rollout"),
+        (&["run", "--deployment", "--set", rollout], "config.rollout"),
+        (&["rehearse", "--failure", "agent-loss", "--set", rollout], "config.rollout"),
         (&["rehearse", "--set", "shape.standby=true"], "shape.standby"),
         (&["rehearse", "--set", "shape.tcp=true", "--set", "load.kinds=[events]"], "load.kinds"),
         (&["rehearse", "--for", "5m"], "--for"),
@@ -241,6 +245,7 @@ fn setting_without_effect_is_an_error() {
         assert_eq!(code(&output), 2, "{arguments:?}");
         assert!(text(&output.stderr).contains(&format!("{key} has no effect")), "{output:?}");
     }
+    assert_eq!(code(&sim(&["run", "--failure", "crash", "--set", rollout, "--show"])), 0);
     // A generated case can have such keys, and its file must stay readable.
     assert_eq!(code(&sim(&["run", as_text(&file), "--show"])), 0);
 }
