@@ -70,7 +70,8 @@ fn heading(run: &Run) -> report::Heading {
     let all = pluralize(run.finished().count(), summary::noun(&run.case));
     let delays = outcomes.latency(100).map(|(longest, _)| {
         let slow = outcomes.slower_than(Duration::from_secs(1));
-        format!("; {slow} waited for over 1 s, and the longest delay was {longest:.1?}")
+        let delay = if run.case.has_connections() { "setup time" } else { "delay" };
+        format!("; {slow} waited for over 1 s, and the longest {delay} was {longest:.1?}")
     });
     report::Heading {
         deployment: summary::deployment(&run.case),

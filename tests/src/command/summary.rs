@@ -2,8 +2,8 @@
 
 use super::phases::{self, Phases};
 use super::verdict_totals::known_failure_lines;
-use crate::actors::Outcome;
 use crate::actors::tcp::TcpOutcome;
+use crate::actors::{Outcome, Record};
 use crate::case::{Case, Role, Span, TcpWay};
 use crate::check::KnownFailure;
 use crate::explain::describe::tcp_way;
@@ -416,7 +416,7 @@ impl Summary {
 /// Returns the outcome of each request and TCP connection, by its ID.
 fn outcome_names(run: &Run) -> BTreeMap<u64, OutcomeName> {
     let requests = run.requests().map(|record| {
-        (record.id, OutcomeName { text: describe(&record.outcome), json: end(&record.outcome) })
+        (record.id, OutcomeName { text: describe(record), json: end(&record.outcome) })
     });
     let connections = run.tcp_client_records().map(|(_, _, record)| {
         let name = match record.outcome {
@@ -434,9 +434,10 @@ fn outcome_names(run: &Run) -> BTreeMap<u64, OutcomeName> {
 }
 
 /// Returns the outcome's name in text output.
-fn describe(outcome: &Outcome) -> String {
-    match outcome {
-        Outcome::Complete { .. } | Outcome::Error { .. } => end(outcome),
+fn describe(record: &Record) -> String {
+    match &record.outcome {
+        Outcome::Complete { .. } | Outcome::Error { .. } => end(&record.outcome),
+        Outcome::Broken { .. } if record.status == Some(101) => "cut WebSocket".into(),
         Outcome::Broken { begun: true, .. } => "truncated response".into(),
         Outcome::Broken { begun: false, .. } => "closed before a response".into(),
         Outcome::Unreachable => "could not connect".into(),

@@ -235,7 +235,7 @@ pub fn fault(fault: &Fault) -> String {
         Fault::Crash { who, .. } => format!("{who} crashes"),
         Fault::PowerLoss { who, .. } => format!("{who} loses power"),
         Fault::Stop { who, apart: Some(apart), .. } => {
-            format!("one of {who} shuts down gracefully every {apart}")
+            format!("{who} shut down gracefully one at a time, {apart} apart")
         }
         Fault::Stop { who, apart: None, .. } => format!("{who} shuts down gracefully"),
         Fault::Pause { who, .. } => format!("{who} gets no CPU time"),
@@ -308,15 +308,22 @@ pub fn fault(fault: &Fault) -> String {
             format!("DNS lookups of {who} {how}")
         }
     };
+    let is_rolling = matches!(fault, Fault::Stop { apart: Some(_), .. });
     if let Some(at) = fault.at() {
-        put(&mut text, format_args!(", at {:.3} s", at.0.as_secs_f64()));
+        let when = if is_rolling { "starting at" } else { "at" };
+        put(&mut text, format_args!(", {when} {:.3} s", at.0.as_secs_f64()));
     }
     if let Some(lasts) = fault.lasts() {
         put(&mut text, format_args!(", for {lasts}"));
     }
     if let Some(back) = fault.back() {
-        let revoked = matches!(fault, Fault::Revoke { .. });
-        let what = if revoked { "gets a new token" } else { "restarts" };
+        let what = if matches!(fault, Fault::Revoke { .. }) {
+            "gets a new token"
+        } else if is_rolling {
+            "each restarts"
+        } else {
+            "restarts"
+        };
         put(&mut text, format_args!(", and {what} {back} later"));
     }
     text

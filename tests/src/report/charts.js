@@ -6,6 +6,10 @@ const BAR = 6,
   FAILURES = { top: 18, height: 44 },
   LATENCY = { top: 86, height: 110 };
 
+// A connection that was cut after its setup has failed when it ended, and not when it opened.
+const wasCutLater = (request) => request.class === "cut" && request.answered < request.to;
+const failedAt = (request) => (wasCutLater(request) ? request.to : request.due);
+
 function drawCharts(width, scale) {
   const chart = document.getElementById("chart"),
     pen = chart.getContext("2d");
@@ -23,9 +27,12 @@ function drawCharts(width, scale) {
       right = Math.max(x(bar.to), x(bar.from) + 3);
     if (right > left) pen.fillRect(left, 0, right - left, height);
   }
-  const visible = [...shown].filter((request) => request.due >= view[0] && request.due <= view[1]);
-  const failed = visible.filter((request) => FAILED.has(request.class));
-  const finished = visible.filter((request) => request.to !== null);
+  const inView = (at) => at >= view[0] && at <= view[1];
+  const visible = [...shown].filter((request) => inView(request.due) || inView(failedAt(request)));
+  const failed = visible.filter(
+    (request) => FAILED.has(request.class) && inView(failedAt(request)),
+  );
+  const finished = visible.filter((request) => request.to !== null && inView(request.due));
   drawFailures(pen, width, failed);
   const longest = drawLatencies(pen, width, finished);
   chart.setAttribute(
@@ -47,7 +54,7 @@ function drawGridLine(pen, width, y, label) {
 function drawFailures(pen, width, failed) {
   const counts = new Map();
   for (const request of failed) {
-    const bar = Math.floor((x(request.due) - NAMES) / BAR);
+    const bar = Math.floor((x(failedAt(request)) - NAMES) / BAR);
     counts.set(bar, (counts.get(bar) ?? 0) + 1);
   }
   const most = Math.max(1, ...counts.values()),
@@ -78,8 +85,9 @@ function drawLatencies(pen, width, finished) {
   pen.fillStyle = colours.front;
   pen.fillText("latency", NAMES + 4, LATENCY.top - 9);
   for (const request of finished) {
-    const size = FAILED.has(request.class) ? 4 : 2;
-    pen.fillStyle = colours[request.class];
+    const outcome = wasCutLater(request) ? "complete" : request.class;
+    const size = FAILED.has(outcome) ? 4 : 2;
+    pen.fillStyle = colours[outcome];
     pen.fillRect(x(request.due) - size / 2, y(latencyOf(request)) - size / 2, size, size);
   }
   return longest;

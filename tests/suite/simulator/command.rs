@@ -226,6 +226,12 @@ fn run_and_report_list_the_same_failed_connections() {
 }
 
 #[test]
+fn cut_websocket_is_not_listed_as_a_truncated_response() {
+    let output = sim(&["run", "--failure", "crash", "--nodes", "1", "--sessions", "websocket"]);
+    assert!(text(&output.stdout).contains("12  cut WebSocket"), "{output:?}");
+}
+
+#[test]
 fn setting_without_effect_is_an_error() {
     let file = temp_file("without-effect.yaml");
     std::fs::write(&file, "shape: { tcp: true, forwarders: true }").unwrap();
