@@ -383,7 +383,7 @@ fn each_scope_manages_only_what_it_may(on: &Runtime) {
     visit(browser, "#/rules", "Rules");
     browser.click("#view .primary");
     browser.fill("[name=networks]", "# our offices\n192.0.2.0/24 # not 10.0.0.1\n198.51.100.7");
-    submit(browser, "[name=endpoint]", "other");
+    submit(browser, "[name=endpoint]", "*");
     browser.wait_for_text("dialog .bad", "acme-*");
     submit(browser, "[name=endpoint]", "acme-api");
     browser.wait_for_text("td", "192.0.2.0/24");
