@@ -346,7 +346,7 @@ pub enum ToWorker {
     Quota(QuotaDecision),
     /// To the first worker: what the clients of a worker have used of the node's limits.
     ClientUsage(WorkerId, ClientUsage),
-    /// The response to a [`ClientUsage::Requests`].
+    /// The response to a worker's report of its requests.
     RateReceipts(Vec<RateReceipt>),
     /// The bandwidth of tenants that another worker has used.
     Bandwidth(Arc<BandwidthUsage>),
