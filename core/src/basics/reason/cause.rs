@@ -109,7 +109,7 @@ pub(super) const NO_ACCESS: Cause = Cause {
 pub(super) const WRONG_PATH: Cause = Cause {
     blame: Blame::Client,
     remedy: RULE_REMEDY,
-    page: Some(("Page not found", "This site does not serve this path.")),
+    page: Some(("Page not found", "This site has no page at this address.")),
 };
 pub(super) const WRONG_METHOD: Cause =
     Cause { blame: Blame::Client, remedy: RULE_REMEDY, page: None };
