@@ -160,6 +160,12 @@ impl Path {
         format!("connections: {}; {route}", connections.join(", "))
     }
 
+    /// Returns the host whose address the entry node has seen: the client or its load balancer.
+    pub(super) fn source(&self, run: &Run) -> Member {
+        let last_leg = self.sockets.last().and_then(|socket| run.follow(*socket).0.pop());
+        last_leg.map_or(self.client, |leg| run.world.net().history()[leg].from)
+    }
+
     /// Returns the process of the node that the client has reached.
     pub(super) fn entry<'a>(&self, run: &'a Run) -> Option<&'a Instance> {
         if let Some(pinned) = self.pinned {

@@ -36,7 +36,7 @@ pub(super) fn check_standby(run: &Run) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks that no client has got each of two replicas while the other was usable.
+/// Checks that no client address has got each of two replicas while the other was usable.
 ///
 /// The law needs no knowledge of the hash. It implies that a replica's failure or return moves only
 /// that replica's clients, and that restarts and moving tunnels move nobody.
@@ -55,13 +55,14 @@ pub(super) fn check_sticky(run: &Run) -> Result<(), Violation> {
         if !run.verdicts.judge_unless(excuse) {
             continue;
         }
-        let client = delivery.path.client;
+        let source = delivery.path.source(run);
         for other in usable.into_iter().filter(|other| *other != delivery.replica) {
-            if let Some(id) = preferences.get(&(client, other, delivery.replica)) {
-                let what = format!("although the client's call {id} has reached service-{other}");
+            if let Some(id) = preferences.get(&(source, other, delivery.replica)) {
+                let what =
+                    format!("although call {id} from its address has reached service-{other}");
                 return Err(delivery.violation(run, &what));
             }
-            preferences.insert((client, delivery.replica, other), delivery.id);
+            preferences.insert((source, delivery.replica, other), delivery.id);
         }
     }
     Ok(())
