@@ -254,7 +254,8 @@ function navigate() {
   const previous = state.rows.get(state.selected)?.node;
   const hadFocus = $("#detail").contains(document.activeElement);
   document.body.classList.toggle("selected", id !== null);
-  select(id);
+  // A wide screen may already show this request, whose buttons would not work while it reloads.
+  if (id === null || id !== state.selected) select(id);
   // The focus must not stay in a part that is hidden or has been emptied.
   if (id !== null && !isWide()) $("#detail").focus();
   else if (id === null && hadFocus) (previous ?? $("#list a"))?.focus();
