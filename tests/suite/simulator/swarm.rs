@@ -108,10 +108,10 @@ fn points_have_unique_names() {
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;
-/// Seeds that run first. When they were selected, the first 22 reached every coverage point, and the
+/// Seeds that run first. When they were selected, the first 25 reached every coverage point, and the
 /// rest reached nearly all again. The other seeds follow if any points are still missing.
-const RARE: [u64; 45] = [
-    168, 326, 7, 38, 365, 341, 60, 61, 440, 289, 111, 270, 479, 345, 437, 34, 120, 151, 81, 131,
-    310, 271, 14, 477, 432, 402, 202, 119, 357, 77, 10, 241, 211, 124, 225, 16, 91, 186, 21, 66,
-    450, 249, 460, 53, 62,
+const RARE: [u64; 47] = [
+    168, 450, 326, 474, 365, 432, 45, 440, 111, 2, 61, 183, 291, 340, 211, 120, 81, 430, 151, 270,
+    437, 131, 310, 271, 458, 38, 7, 477, 316, 150, 67, 386, 226, 16, 289, 479, 227, 91, 489, 415,
+    186, 106, 206, 60, 460, 62, 442,
 ];
