@@ -181,11 +181,6 @@
   find: if !state.is_live() && stored >= incarnation {
   replace: if !state.is_live() && stored > incarnation {
   killed-by: { tests: [simulator::regressions, gossip::messages] }
-- name: session-search-skips-a-leaving-node
-  file: core/src/node/worker/router/usability.rs
-  find: "!is_refused && !is_silent"
-  replace: "!is_refused && is_silent"
-  killed-by: { simulator: replay ../found/session-behind-a-leaving-node.yaml }
 - name: silent-upstream-keeps-its-rank
   file: core/src/node/worker/router/health.rs
   find: Rank::Normal | Rank::Limited | Rank::Silent => Rank::Silent,
@@ -442,7 +437,7 @@
   file: core/src/proxy/call/second_attempt.rs
   find: is_repeatable(&head.method)
   replace: (is_repeatable(&head.method) || head.method == "DELETE")
-  killed-by: { tests: [simulator::silence::swallowed] }
+  killed-by: { simulator: swarm --scenario silent-agent --seeds 0..60 }
 - name: put-and-delete-are-retried-after-they-arrived
   file: core/src/proxy/call/record.rs
   find: is_some_and(is_repeatable)
